@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 
 pub use bytes::BytesMut;
 
@@ -78,15 +78,25 @@ pub enum WireError {
 }
 
 /// Appends a varint of 1 to 10 bytes.
-pub fn put_u64(out: &mut BytesMut, mut value: u64) {
+#[inline]
+pub fn put_u64(out: &mut impl BufMut, mut value: u64) {
+    // Every command and every answer has IDs, which are this long: their first eight bytes are written in one step.
+    if value >> 56 != 0 {
+        let halves = value & 0x0fff_ffff | (value << 4) & 0x0fff_ffff_0000_0000;
+        let quarters = halves & 0x0000_3fff_0000_3fff | (halves << 2) & 0x3fff_0000_3fff_0000;
+        let eighths = quarters & 0x007f_007f_007f_007f | (quarters << 1) & 0x7f00_7f00_7f00_7f00;
+        out.put_u64_le(eighths | 0x8080_8080_8080_8080);
+        value >>= 56;
+    }
     while value >= 0x80 {
-        out.extend_from_slice(&[value as u8 | 0x80]);
+        out.put_u8(value as u8 | 0x80);
         value >>= 7;
     }
-    out.extend_from_slice(&[value as u8]);
+    out.put_u8(value as u8);
 }
 
 /// Appends a length and the bytes.
+#[inline]
 pub fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     put_u64(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
@@ -114,6 +124,7 @@ impl Reader {
     ///
     /// # Errors
     /// When the input is at its end.
+    #[inline]
     pub fn u8(&mut self, what: &'static str) -> Result<u8, WireError> {
         if self.bytes.is_empty() {
             return Err(WireError::Short { what });
@@ -177,6 +188,7 @@ impl Reader {
     ///
     /// # Errors
     /// When the input is shorter than the length says.
+    #[inline]
     pub fn bytes(&mut self, what: &'static str) -> Result<Bytes, WireError> {
         let length = self.u64(what)?;
         if length > self.bytes.len() as u64 {
@@ -446,6 +458,16 @@ impl<T: Wire> Wire for Arc<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Every bit of a long number lands where LEB128 has it: logs that were written byte by byte stay the same.
+    #[test]
+    fn long_numbers_are_leb128() {
+        for value in (0..64).flat_map(|bit| [1u64 << bit, 1 << bit | 1 << 56, !(1 << bit)]) {
+            let last = value.ilog2() / 7;
+            let byte = |at: u32| (value >> (7 * at)) as u8 & 0x7f | u8::from(at < last) << 7;
+            assert_eq!(value.to_bytes(), (0..=last).map(byte).collect::<Vec<u8>>(), "{value:#x}");
+        }
+    }
 
     /// Numbers of every length come back as they were, and take the bytes that LEB128 says.
     #[test]
