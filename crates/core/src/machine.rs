@@ -23,7 +23,7 @@ pub trait Machine {
 
     /// A hint that these commands are likely to be applied next. A machine may prefetch the memory that they
     /// touch: loads overlap when they are issued together. The hint has no visible effect.
-    fn expect(&self, _commands: &[Command]) {}
+    fn expect(&mut self, _commands: &[Command]) {}
 
     /// Applies one command, delivered at `at`. Only [`Audience::Client`] needs the reply; for
     /// [`Audience::None`] the machine may skip all work that does not change its state.

@@ -16,12 +16,16 @@
 use std::cmp::Ordering;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::record::{KeyValue, put_varint, take_slice, take_varint, varint_len};
 
 /// The size of a chunk; a larger record gets a chunk of its own. Just below the size from which common
 /// allocators map pages for each block.
 pub(crate) const CHUNK_BYTES: usize = 128 * 1024 - 64;
+
+/// Things that are prefetched together.
+pub(crate) type Few<T> = SmallVec<[T; 64]>;
 
 /// A full revision, as in etcd: the write, and the change within it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -111,6 +115,7 @@ impl Header {
 const CRC_BYTES: usize = 4;
 
 impl<'a> Record<'a> {
+    #[inline]
     fn parse(bytes: &mut &'a [u8]) -> Option<Record<'a>> {
         let head = take_varint(bytes)?;
         let tombstone = head & 1 != 0;
@@ -168,6 +173,13 @@ impl<'a> Record<'a> {
         KeyValue::parse(self.kv).expect("the arena holds pairs that it encoded or checked itself")
     }
 
+    /// The pair without its value and lease, which may lie in memory that is not cached.
+    pub(crate) fn numbers(&self) -> KeyValue<'a> {
+        KeyValue::parse_head(&mut { self.kv })
+            .expect("the arena holds pairs that it encoded or checked itself")
+    }
+
+    #[inline]
     pub(crate) fn key(&self) -> &'a [u8] {
         let mut rest = &self.kv[1..];
         take_slice(&mut rest).expect("the arena holds pairs that it encoded or checked itself")
@@ -275,6 +287,7 @@ impl Arena {
         Arena { chunks: vec![None], ..Arena::default() }
     }
 
+    #[inline]
     fn bytes(&self, chunk: u32) -> &[u8] {
         match &self.chunks[chunk as usize] {
             Some(sealed) => sealed,
@@ -286,6 +299,7 @@ impl Arena {
         }
     }
 
+    #[inline]
     pub(crate) fn record(&self, at: At) -> Record<'_> {
         let mut bytes = &self.bytes(at.chunk())[at.offset as usize..];
         Record::parse(&mut bytes).expect("the arena holds records that it wrote itself")
@@ -303,11 +317,9 @@ impl Arena {
 
     /// Looks at the beginning of each record, so that its memory is near when its key is read next.
     pub(crate) fn touch(&self, records: impl Iterator<Item = At>) {
-        let sum = records.fold(0u8, |sum, at| {
-            let rest = &self.bytes(at.chunk())[at.offset as usize..];
-            // A header and a short key take about half a cache line, and may span two.
-            sum ^ rest[0] ^ rest[(rest.len() - 1).min(32)]
-        });
+        let records: Few<&[u8]> = records.map(|at| &self.bytes(at.chunk())[at.offset as usize..]).collect();
+        // A header with a short key and its revisions may span two cache lines.
+        let sum = records.iter().fold(0, |sum, rest| sum ^ rest[0] ^ rest[(rest.len() - 1).min(48)]);
         std::hint::black_box(sum);
     }
 

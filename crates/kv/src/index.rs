@@ -12,8 +12,8 @@ use std::cmp::Ordering;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::arena::{Arena, At};
-use crate::leaf::{LEAF_SLOTS_MAX, Leaf, common};
+use crate::arena::{Arena, At, Few};
+use crate::leaf::{LEAF_SLOTS_MAX, Leaf, Search, common, equal_range};
 use crate::slot::{Slot, Trimmed, Version};
 
 /// A leaf and its separator: a key that is at most its first and above all earlier ones.
@@ -60,7 +60,7 @@ fn hint(key: &[u8], skip: usize) -> u64 {
     let rest = &key[skip..];
     match rest.first_chunk::<8>() {
         Some(bytes) => u64::from_be_bytes(*bytes),
-        None => rest.iter().chain(&[0; 8]).take(8).fold(0, |hint, byte| hint << 8 | u64::from(*byte)),
+        None => rest.iter().rev().fold(0, |hint, byte| hint >> 8 | u64::from(*byte) << 56),
     }
 }
 
@@ -74,9 +74,25 @@ impl Index {
         }
     }
 
-    /// The likely slot of the key, found without reading a record.
-    pub(crate) fn guess(&self, key: &[u8]) -> Option<&Slot> {
-        self.branches[self.find_leaf(key)].leaf.guess(key)
+    /// The likely position of each key, found without reading a record. The searches take their steps in turn, so
+    /// that they wait for memory together.
+    pub(crate) fn guess<'a>(
+        &self,
+        keys: impl Iterator<Item = &'a [u8]>,
+    ) -> impl Iterator<Item = Option<Place>> {
+        let leaves: Few<_> = keys.map(|key| (self.find_leaf(key), key)).collect();
+        let mut searches: Few<_> =
+            leaves.iter().map(|&(leaf, key)| (leaf, self.branches[leaf].leaf.search(key))).collect();
+        for _ in 0..Search::STEPS {
+            searches.iter_mut().for_each(|(_, search)| search.step());
+        }
+        searches.into_iter().map(|(leaf, search)| Some(Place { leaf, slot: search.found()? }))
+    }
+
+    /// Whether the key is at `place`, which may be out of date.
+    pub(crate) fn has_at(&self, arena: &Arena, place: Place, key: &[u8]) -> bool {
+        let slot = self.branches.get(place.leaf).and_then(|branch| branch.leaf.slots.get(place.slot));
+        slot.is_some_and(|slot| arena.record(slot.head).key() == key)
     }
 
     /// The leaf that may contain the key: the number of separators, without the first, that are not above it.
@@ -87,11 +103,8 @@ impl Index {
             Ordering::Greater => return self.branches.len() - 1,
             Ordering::Equal => {}
         }
-        let wanted = hint(key, skip);
-        let below = self.hints[1..].partition_point(|hint| *hint < wanted);
-        let alike = self.hints[1 + below..].partition_point(|hint| *hint == wanted);
-        let alike = &self.branches[1 + below..1 + below + alike];
-        below + alike.partition_point(|branch| *branch.separator <= *key)
+        let alike = equal_range(&self.hints[1..], hint(key, skip));
+        alike.start + self.branches[1..][alike].partition_point(|branch| *branch.separator <= *key)
     }
 
     fn insert_branch(&mut self, position: usize, branch: Branch) {

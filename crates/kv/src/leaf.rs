@@ -5,6 +5,7 @@
 //! leaf begin to differ. It reads records only where hints are equal.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use smallvec::SmallVec;
 
@@ -34,17 +35,42 @@ fn hint(key: &[u8], skip: usize) -> u32 {
     let rest = &key[skip..];
     match rest.first_chunk::<4>() {
         Some(bytes) => u32::from_be_bytes(*bytes),
-        None => rest.iter().chain([0; 4].iter()).take(4).fold(0, |hint, byte| hint << 8 | u32::from(*byte)),
+        None => rest.iter().rev().fold(0, |hint, byte| hint >> 8 | u32::from(*byte) << 24),
+    }
+}
+
+/// A binary search among the hints of a leaf, step by step.
+pub(crate) struct Search<'a> {
+    hints: &'a [u32],
+    wanted: u32,
+    /// The hint is among `length` from here on, if it is there.
+    from: usize,
+    length: usize,
+}
+
+impl Search<'_> {
+    /// Enough steps for a full leaf; further ones change nothing.
+    pub(crate) const STEPS: u32 = LEAF_SLOTS_MAX.next_power_of_two().ilog2();
+
+    #[inline]
+    pub(crate) fn step(&mut self) {
+        let half = self.length / 2;
+        let Some(middle) = self.hints.get(self.from + half) else { return };
+        self.from += std::hint::select_unpredictable(*middle <= self.wanted, half, 0);
+        self.length -= half;
+    }
+
+    /// A slot with the wanted hint, after the last step.
+    pub(crate) fn found(&self) -> Option<usize> {
+        (self.hints.get(self.from) == Some(&self.wanted)).then_some(self.from)
     }
 }
 
 impl Leaf {
-    /// The first slot whose hint equals that of `key`.
-    pub(crate) fn guess(&self, key: &[u8]) -> Option<&Slot> {
-        let rest = key.strip_prefix(&self.prefix[..])?;
-        let wanted = hint(rest, 0);
-        let place = self.hints.partition_point(|hint| *hint < wanted);
-        self.slots.get(place).filter(|_| self.hints[place] == wanted)
+    /// Begins the search for a slot whose hint equals that of `key`.
+    pub(crate) fn search(&self, key: &[u8]) -> Search<'_> {
+        let wanted = hint(key, self.prefix.len().min(key.len()));
+        Search { hints: &self.hints, wanted, from: 0, length: self.hints.len() }
     }
 
     /// The position of `key`, or where it would be inserted.
@@ -55,10 +81,9 @@ impl Leaf {
             Ordering::Greater => return Err(self.slots.len()),
             Ordering::Equal => {}
         }
-        let wanted = hint(key, skip);
-        let from = self.hints.partition_point(|hint| *hint < wanted);
-        let alike = self.hints[from..].partition_point(|hint| *hint == wanted);
-        let found = self.slots[from..from + alike].binary_search_by(|slot| arena.compare(slot.head, key));
+        let alike = equal_range(&self.hints, hint(key, skip));
+        let from = alike.start;
+        let found = self.slots[alike].binary_search_by(|slot| arena.compare(slot.head, key));
         found.map(|slot| from + slot).map_err(|slot| from + slot)
     }
 
@@ -108,6 +133,18 @@ impl Leaf {
             self.recompute(arena);
         }
     }
+}
+
+/// The positions of `wanted` among sorted hints.
+pub(crate) fn equal_range<T: Copy + Ord>(hints: &[T], wanted: T) -> Range<usize> {
+    let from = hints.partition_point(|hint| *hint < wanted);
+    // Hints seldom repeat, which saves the second search.
+    let count = match hints[from..] {
+        [_, second, ..] if second == wanted => hints[from..].partition_point(|hint| *hint == wanted),
+        [first, ..] => usize::from(first == wanted),
+        [] => 0,
+    };
+    from..from + count
 }
 
 /// The length of two keys' common prefix.

@@ -28,6 +28,7 @@ mod index;
 mod leaf;
 pub mod lease;
 pub mod lessor;
+mod lookahead;
 mod marks;
 pub mod mutants;
 mod mvcc;

@@ -9,6 +9,7 @@
 use std::collections::VecDeque;
 
 use crate::arena::{Accounts, Arena, At, Record, Rev};
+use crate::lookahead::Lookahead;
 use crate::record::KeyValue;
 use crate::slot::Version;
 use crate::view::View;
@@ -40,6 +41,7 @@ pub(crate) struct Mvcc {
     digest: u64,
     /// By ascending revision.
     doomed: VecDeque<Garbage>,
+    lookahead: Lookahead,
 }
 
 /// The superseded version's fields that a write needs, so that its record is parsed only once.
@@ -56,7 +58,7 @@ struct Old {
 impl Old {
     fn of(arena: &Arena, at: At) -> Old {
         let record = arena.record(at);
-        let pair = if record.tombstone { KeyValue::default() } else { record.pair() };
+        let pair = if record.tombstone { KeyValue::default() } else { record.numbers() };
         let main = if record.tombstone { record.main() } else { pair.modified };
         Old {
             version: Version { main, at },
@@ -70,7 +72,13 @@ impl Old {
 
 impl Mvcc {
     pub(crate) fn new() -> Mvcc {
-        Mvcc { view: View::empty(), size: 0, digest: 0, doomed: VecDeque::new() }
+        Mvcc {
+            view: View::empty(),
+            size: 0,
+            digest: 0,
+            doomed: VecDeque::new(),
+            lookahead: Lookahead::default(),
+        }
     }
 
     /// Takes over versions from a snapshot, whose sizes and digests sum up to `sum`, and notes which are
@@ -98,7 +106,13 @@ impl Mvcc {
             }
         }
         doomed.sort_unstable_by_key(|(revision, _)| *revision);
-        let mut mvcc = Mvcc { view, size: sum.size, digest: sum.digest, doomed: VecDeque::new() };
+        let mut mvcc = Mvcc {
+            view,
+            size: sum.size,
+            digest: sum.digest,
+            doomed: VecDeque::new(),
+            lookahead: Lookahead::default(),
+        };
         for (revision, accounts) in doomed {
             mvcc.note(revision, accounts);
         }
@@ -126,10 +140,15 @@ impl Mvcc {
         sum
     }
 
+    /// A hint that these keys are written next, in this order.
+    pub(crate) fn expect<'a>(&mut self, keys: impl Iterator<Item = &'a [u8]>) {
+        self.lookahead.prepare(&self.view, keys);
+    }
+
     /// Sets a key. `pair` has the key, value and lease; the other fields follow from the previous version.
     pub(crate) fn put(&mut self, rev: Rev, mut pair: KeyValue<'_>) -> Change {
+        let place = self.lookahead.find(&self.view, pair.key);
         let View { arena, index, .. } = &mut self.view;
-        let place = index.find(arena, pair.key);
         let old = place.ok().map(|place| Old::of(arena, index.slot(place).head));
         let before = old.filter(|old| !old.tombstone).map(|old| old.version.at);
         (pair.create, pair.version) = match old {
@@ -145,8 +164,8 @@ impl Mvcc {
 
     /// Deletes a key; `None` if it does not exist.
     pub(crate) fn delete(&mut self, rev: Rev, key: &[u8]) -> Option<Change> {
+        let place = self.lookahead.find(&self.view, key).ok()?;
         let View { arena, index, .. } = &mut self.view;
-        let place = index.find(arena, key).ok()?;
         let old = Old::of(arena, index.slot(place).head);
         if old.tombstone {
             return None;
@@ -179,6 +198,10 @@ impl Mvcc {
     }
 
     fn note(&mut self, revision: i64, accounts: Accounts) {
+        let garbage = Garbage { revision, bytes: accounts.size, digest: accounts.digest };
+        if self.doomed.back().is_none_or(|last| last.revision < revision) {
+            return self.doomed.push_back(garbage);
+        }
         // Notes are for this revision or the next, so at most two steps from the back.
         let mut place = self.doomed.len();
         while place > 0 && self.doomed[place - 1].revision > revision {
@@ -189,7 +212,7 @@ impl Mvcc {
             note.bytes += accounts.size;
             note.digest = note.digest.wrapping_add(accounts.digest);
         } else {
-            self.doomed.insert(place, Garbage { revision, bytes: accounts.size, digest: accounts.digest });
+            self.doomed.insert(place, garbage);
         }
     }
 

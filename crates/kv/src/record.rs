@@ -5,6 +5,7 @@
 //! value 5, lease 6, in this order, without zero and empty fields.
 
 use bytes::{BufMut, Bytes, BytesMut};
+pub use synod_core::wire::put_u64 as put_varint;
 
 const TAG_KEY: u8 = 0x0a;
 const TAG_CREATE: u8 = 0x10;
@@ -36,15 +37,6 @@ pub fn varint_len(value: u64) -> usize {
     (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
 }
 
-/// Appends a varint.
-pub fn put_varint(out: &mut impl BufMut, mut value: u64) {
-    while value >= 0x80 {
-        out.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(value as u8);
-}
-
 /// Reads a varint from the front of `bytes`; `None` when it ends early or does not fit 64 bits.
 #[inline]
 pub fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
@@ -52,6 +44,10 @@ pub fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     if let [byte @ ..0x80, rest @ ..] = *bytes {
         *bytes = rest;
         return Some(u64::from(*byte));
+    }
+    if let [low, high @ ..0x80, rest @ ..] = *bytes {
+        *bytes = rest;
+        return Some(u64::from(low & 0x7f) | u64::from(*high) << 7);
     }
     take_long_varint(bytes)
 }
@@ -72,6 +68,7 @@ fn take_long_varint(bytes: &mut &[u8]) -> Option<u64> {
 }
 
 /// Reads a length and as many bytes.
+#[inline]
 pub(crate) fn take_slice<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(take_varint(bytes)?).ok()?;
     let (taken, rest) = bytes.split_at_checked(length)?;
@@ -129,21 +126,25 @@ impl<'a> KeyValue<'a> {
     /// Decodes a pair; `None` unless [`KeyValue::encode`] would produce these bytes.
     #[must_use]
     pub fn parse(mut bytes: &'a [u8]) -> Option<KeyValue<'a>> {
-        if bytes.first() != Some(&TAG_KEY) {
-            return None;
-        }
-        bytes = &bytes[1..];
-        let key = take_slice(&mut bytes)?;
-        let create = take_number(&mut bytes, TAG_CREATE)?;
-        let modified = take_number(&mut bytes, TAG_MOD)?;
-        let version = take_number(&mut bytes, TAG_VERSION)?;
+        let head = KeyValue::parse_head(&mut bytes)?;
         let mut value: &[u8] = &[];
         if bytes.first() == Some(&TAG_VALUE) {
             bytes = &bytes[1..];
             value = take_slice(&mut bytes)?;
         }
         let lease = take_number(&mut bytes, TAG_LEASE)?;
-        bytes.is_empty().then_some(KeyValue { key, create, modified, version, value, lease })
+        bytes.is_empty().then_some(KeyValue { value, lease, ..head })
+    }
+
+    /// Takes the fields before the value from the front of `bytes`.
+    #[inline]
+    pub(crate) fn parse_head(bytes: &mut &'a [u8]) -> Option<KeyValue<'a>> {
+        *bytes = bytes.strip_prefix(&[TAG_KEY])?;
+        let key = take_slice(bytes)?;
+        let create = take_number(bytes, TAG_CREATE)?;
+        let modified = take_number(bytes, TAG_MOD)?;
+        let version = take_number(bytes, TAG_VERSION)?;
+        Some(KeyValue { key, create, modified, version, ..KeyValue::default() })
     }
 }
 

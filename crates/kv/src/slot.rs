@@ -62,8 +62,10 @@ impl Slot {
     /// The number of versions, oldest first, that a compaction at `compacted` removes: all before the newest at
     /// or before it, and that one too if it is a tombstone below it.
     pub(crate) fn doomed(&self, arena: &Arena, compacted: i64) -> usize {
-        if self.older.is_none() && !self.head.is_tombstone() {
-            return 0;
+        match &self.older {
+            None if !self.head.is_tombstone() => return 0,
+            Some(older) if older[0].main > compacted => return 0,
+            _ => {}
         }
         let mut doomed = 0;
         let mut last = None;

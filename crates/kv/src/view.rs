@@ -5,15 +5,10 @@
 
 use std::ops::Bound;
 
-use smallvec::SmallVec;
-
 use crate::arena::{Arena, At, Record};
 use crate::error::OpError;
 use crate::index::{Index, Place};
 use crate::slot::Slot;
-
-/// The number of keys that are prefetched together without an allocation.
-const APPROACHED: usize = 64;
 
 /// The revision of an empty store; the first write gets the next.
 pub const REVISION_FIRST: i64 = 1;
@@ -35,16 +30,6 @@ pub struct View {
 pub(crate) const NO_END: &[u8] = b"\0";
 
 impl View {
-    /// Prefetches the versions of these keys. Each pass loads, for all keys, what the next pass needs, so that
-    /// the cache misses overlap.
-    pub(crate) fn approach<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
-        let slots: SmallVec<[&Slot; APPROACHED]> = keys.filter_map(|key| self.index.guess(key)).collect();
-        self.arena.touch(slots.iter().map(|slot| slot.head));
-        let older = || slots.iter().filter_map(|slot| slot.older.as_ref());
-        std::hint::black_box(older().fold(0, |sum, older| sum ^ older.capacity()));
-        std::hint::black_box(older().filter_map(|older| older.last()).fold(0, |sum, last| sum ^ last.main));
-    }
-
     pub(crate) fn empty() -> View {
         View {
             arena: Arena::new(),

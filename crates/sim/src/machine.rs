@@ -423,7 +423,7 @@ impl Machine for Audited {
     type Reply = Said;
     type Frozen = FrozenAudited;
 
-    fn expect(&self, commands: &[Command]) {
+    fn expect(&mut self, commands: &[Command]) {
         self.store.expect(commands);
     }
 

@@ -16,10 +16,10 @@ impl Machine for Store {
     type Reply = Reply;
     type Frozen = FrozenStore;
 
-    fn expect(&self, commands: &[Command]) {
+    fn expect(&mut self, commands: &[Command]) {
         // A single command has nothing to overlap its cache misses with.
         if commands.len() > 1 {
-            self.view().approach(commands.iter().filter_map(|command| Op::key_of(&command.payload)));
+            self.mvcc.expect(commands.iter().filter_map(|command| Op::key_of(&command.payload)));
         }
     }
 

@@ -56,8 +56,8 @@ impl Machine for SharedMachine {
     type Reply = Reply;
     type Frozen = Frozen;
 
-    fn expect(&self, commands: &[Command]) {
-        self.store.read().expect(commands);
+    fn expect(&mut self, commands: &[Command]) {
+        self.store.write().expect(commands);
     }
 
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
