@@ -135,7 +135,7 @@ impl SnapshotFile {
         let mut sum = 0;
         for number in 0..self.shared.bytes.div_ceil(CHUNK_BYTES as u64) {
             self.shared.load(number, &mut cache)?;
-            sum = crc32c::crc32c_combine(sum, crc32c::crc32c(&cache.chunk), cache.chunk.len());
+            sum = crc32c::crc32c_append(sum, &cache.chunk);
         }
         if sum != self.shared.sum {
             return Err(rotten(&self.shared.path, 0, "the whole does not match its checksum".to_owned()));

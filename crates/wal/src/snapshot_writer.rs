@@ -152,7 +152,8 @@ impl SnapshotWriter {
 
     fn put_chunk(&mut self) -> Result<(), LogError> {
         let plain = crc32c::crc32c(&self.chunk);
-        self.sum = crc32c::crc32c_combine(self.sum, plain, self.chunk.len());
+        // A second pass over the chunk takes less time than `crc32c_combine`.
+        self.sum = crc32c::crc32c_append(self.sum, &self.chunk);
         self.written += self.chunk.len() as u64;
         let sum = chunk_sum(self.salt, self.chunks, plain);
         let mut chunk = std::mem::take(&mut self.chunk);
