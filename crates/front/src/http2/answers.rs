@@ -45,7 +45,7 @@ impl Connection {
         match answer {
             Ok(pieces @ Payload::Pieces(_)) => {
                 self.output.push(stream, Piece::GrpcHead);
-                stream.rest.body = Some(Body::unary(pieces));
+                stream.rest.body = Some(Box::new(Body::unary(pieces)));
             }
             Ok(complete) => {
                 if let Payload::Whole(framed) = &complete
@@ -84,7 +84,7 @@ impl Connection {
         self.output.push(stream, Piece::Fields { status, fields: Box::new(head.headers), is_last });
         stream.progress.moved = self.ticks;
         stream.progress.is_endless = body.is_endless();
-        stream.rest.body = (!is_last).then_some(body);
+        stream.rest.body = (!is_last).then(|| Box::new(body));
         self.output.queue(id, stream);
     }
 
@@ -116,7 +116,7 @@ impl Connection {
                 self.output.push(stream, piece);
             }
         }
-        stream.rest.body = (!is_last).then_some(body);
+        stream.rest.body = (!is_last).then(|| Box::new(body));
         self.output.queue(id, stream);
     }
 
@@ -206,7 +206,7 @@ impl Connection {
             {
                 let (abort, registration) = AbortHandle::new_pair();
                 stream.rest.abort = Some(abort);
-                wanted.push((id, body, registration));
+                wanted.push((id, *body, registration));
             }
         }
         wanted

@@ -309,6 +309,10 @@ impl Connection {
                 break;
             }
             let Some(payload) = bytes.get(used + HEAD..used + HEAD + head.length) else { break };
+            if head.kind == kind::DATA && head.has(flag::END_STREAM) && self.messages.is_empty() {
+                // Reserved once for all that arrived: a buffer that grows in steps is copied at each step.
+                self.messages.reserve(bytes.len() - used);
+            }
             used += HEAD + head.length;
             if let Err(wrong) = self.on_frame_in(head, payload) {
                 self.fail(wrong);

@@ -3,6 +3,8 @@
 //! Once its HPACK table is filled, a client sends identical blocks of a few indices for each request. A cache of
 //! decoded blocks reduces the next one to a comparison of some ten bytes.
 
+use std::sync::Arc;
+
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, Version, header};
 use synod_api::{Method, Shape};
@@ -25,7 +27,8 @@ const KNOWN_BYTES_MAX: usize = 1024;
 #[derive(Clone)]
 pub(super) struct Call {
     pub method: Method,
-    pub metadata: Metadata,
+    /// Shared by the calls with the same headers, which keeps their streams small.
+    pub metadata: Arc<Metadata>,
 }
 
 /// The request in a header block.
@@ -122,7 +125,7 @@ impl Reader {
             !metadata.extensions.wants_token && (self.heads == Heads::Alike || !says_confirmations(method));
         // A call without a time limit must be cancelled when its client disconnects, which the fast path does not do.
         let short = identity && plain && method.shape() == Shape::Unary && !method.waits_for_others();
-        short.then_some(Call { method, metadata })
+        short.then(|| Call { method, metadata: Arc::new(metadata) })
     }
 }
 

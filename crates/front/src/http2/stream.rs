@@ -57,8 +57,8 @@ pub(super) struct Progress {
 /// Where the rest of a response comes from.
 #[derive(Default)]
 pub(super) struct Rest {
-    /// To be polled once there is room.
-    pub body: Option<Body>,
+    /// To be polled once there is room. Boxed, because most streams have none.
+    pub body: Option<Box<Body>>,
     /// Aborts the request's future on the general path.
     pub abort: Option<AbortHandle>,
     /// A watch stream that has more events, to be read once nothing is pending.
