@@ -12,7 +12,9 @@ mod health;
 pub(crate) mod image;
 pub(crate) mod inbox;
 pub(crate) mod joining;
+mod numbered;
 mod numbers;
+mod payloads;
 pub(crate) mod shared;
 pub(crate) mod waiters;
 pub(crate) mod world;
@@ -23,7 +25,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use synod_api::Method;
-use synod_core::{Change, Members, NodeId, Role, Wire};
+use synod_core::{Change, Members, NodeId, Role};
 use synod_front::backend::{
     Backend, Guard, Identity, Image, LeaseTime, MemberInfo, SharedStore, Standing, Waiter,
 };
@@ -233,7 +235,11 @@ impl Backend for Node {
     }
 
     fn submit(&self, op: Op, waiter: Waiter) {
-        let payload = op.to_bytes();
+        // Before it is encoded: refused payloads would fill the blocks that accepted ones keep in memory.
+        if self.is_overloaded() {
+            return waiter.complete(Err(Failure::Busy));
+        }
+        let payload = payloads::encode(&op);
         if payload.len() > PAYLOAD_BYTES_MAX {
             return waiter.complete(Err(Failure::TooLarge));
         }

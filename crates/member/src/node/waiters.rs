@@ -18,12 +18,13 @@ use synod_front::outcome::{Cause, Failure, Outcome};
 
 use super::ask::{MemberReply, MemberRequest};
 use super::inbox::Answer;
+use super::numbered::Numbered;
 
 /// All waiting clients of this node.
 pub(crate) struct Waiters {
     patience: Duration,
     admission: Arc<Admission>,
-    commands: HashMap<u64, Waiting, FixedState>,
+    commands: Numbered<Waiting>,
     reads: HashMap<u64, Vec<Answer<()>>, FixedState>,
     asks: HashMap<u64, (MemberRequest, Answer<MemberReply>), FixedState>,
     /// Requests sent to another member, with the time; may include answered ones.
@@ -54,7 +55,7 @@ impl Waiters {
         Waiters {
             patience,
             admission,
-            commands: HashMap::default(),
+            commands: Numbered::new(),
             reads: HashMap::default(),
             asks: HashMap::default(),
             asked: VecDeque::new(),
@@ -70,10 +71,10 @@ impl Waiters {
         self.patience
     }
 
-    /// Adds a client that waits for the command with this number.
+    /// Adds a client that waits for the command with this number; numbers ascend.
     pub(crate) fn command(&mut self, now: Time, number: u64, payload: Bytes, waiter: Waiter) {
         self.deadlines.push_back((now + self.patience, Who::Command(number)));
-        self.commands.insert(number, Waiting { waiter, payload });
+        self.commands.push(number, Waiting { waiter, payload });
     }
 
     /// Adds clients that wait for one fence.
@@ -117,7 +118,7 @@ impl Waiters {
 
     /// Delivers a command's outcome.
     pub(crate) fn reply(&mut self, number: u64, outcome: Outcome) {
-        if let Some(waiting) = self.commands.remove(&number) {
+        if let Some(waiting) = self.commands.remove(number) {
             self.admission.leave(waiting.payload.len());
             if outcome.is_err() {
                 self.admission.failed.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
@@ -157,11 +158,11 @@ impl Waiters {
 
     /// The command to propose again; `None` if its client has disconnected.
     pub(crate) fn payload(&mut self, number: u64) -> Option<Bytes> {
-        if self.commands.get(&number)?.waiter.is_gone() {
+        if self.commands.get(number)?.waiter.is_gone() {
             self.reply(number, Err(Failure::Stopped));
             return None;
         }
-        self.commands.get(&number).map(|waiting| waiting.payload.clone())
+        self.commands.get(number).map(|waiting| waiting.payload.clone())
     }
 
     /// The request to send again.
@@ -190,7 +191,7 @@ impl Waiters {
     pub(crate) fn expire(&mut self, now: Time, cause: impl Fn(Time) -> Cause) {
         while let Some((deadline, who)) = self.deadlines.front().copied() {
             let open = match who {
-                Who::Command(number) => self.commands.contains_key(&number),
+                Who::Command(number) => self.commands.get(number).is_some(),
                 Who::Read(number) => self.reads.contains_key(&number),
                 Who::MemberRequest(number) => self.asks.contains_key(&number),
             };
@@ -216,12 +217,12 @@ impl Waiters {
     /// The number of waiting commands and reads.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        self.commands.len() + self.reads.len() + self.asks.len()
+        self.commands.numbers().count() + self.reads.len() + self.asks.len()
     }
 
     /// Fails all clients because the member stops.
     pub(crate) fn stop(&mut self) {
-        for number in self.commands.keys().copied().collect::<Vec<_>>() {
+        for number in self.commands.numbers().collect::<Vec<_>>() {
             self.reply(number, Err(Failure::Stopped));
         }
         for (_, answers) in self.reads.drain() {

@@ -1,0 +1,88 @@
+//! A map for ascending numbers that leave in about the same order, as those of commands do.
+//!
+//! Neighbours lie side by side in memory, where a hash map would miss the cache for each.
+
+use std::collections::VecDeque;
+
+/// Values by number. It takes room for every number from the lowest present one to the highest.
+///
+/// Invariant: the first slot, if there is one, has a value.
+pub(super) struct Numbered<T> {
+    /// The number of the first slot.
+    first: u64,
+    slots: VecDeque<Option<T>>,
+}
+
+impl<T> Numbered<T> {
+    pub(super) fn new() -> Self {
+        Numbered { first: 0, slots: VecDeque::new() }
+    }
+
+    /// Adds a value whose number is above all earlier ones.
+    pub(super) fn push(&mut self, number: u64, value: T) {
+        if self.slots.is_empty() {
+            self.first = number;
+        }
+        let place = self.place(number).filter(|place| *place >= self.slots.len()).expect("numbers ascend");
+        while self.slots.len() < place {
+            self.slots.push_back(None);
+        }
+        self.slots.push_back(Some(value));
+    }
+
+    pub(super) fn get(&self, number: u64) -> Option<&T> {
+        self.slots.get(self.place(number)?)?.as_ref()
+    }
+
+    pub(super) fn remove(&mut self, number: u64) -> Option<T> {
+        let value = self.slots.get_mut(self.place(number)?)?.take();
+        while self.slots.pop_front_if(|slot| slot.is_none()).is_some() {
+            self.first += 1;
+        }
+        value
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    /// The numbers that are present, ascending.
+    pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
+        (self.first..).zip(&self.slots).filter_map(|(number, slot)| slot.is_some().then_some(number))
+    }
+
+    fn place(&self, number: u64) -> Option<usize> {
+        usize::try_from(number.checked_sub(self.first)?).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use synod_core::Rng;
+
+    use super::*;
+
+    /// With gaps, removals in any order and unknown numbers it answers as a tree does, and keeps no room for the past.
+    #[test]
+    fn agrees_with_a_tree() {
+        let (mut rng, mut next) = (Rng::new(1), 1 << 60);
+        let (mut map, mut tree) = (Numbered::new(), BTreeMap::new());
+        for value in 0..5_000 {
+            let lowest = tree.keys().next().copied().unwrap_or(next);
+            assert!(map.slots.len() as u64 <= next + 1 - lowest);
+            if rng.below(6) == 0 {
+                next += 1 + rng.below(3);
+                map.push(next, value);
+                tree.insert(next, value);
+            } else {
+                let number = lowest - 2 + rng.below(8);
+                assert_eq!(map.get(number), tree.get(&number));
+                assert_eq!(map.remove(number), tree.remove(&number));
+            }
+            assert!(map.numbers().eq(tree.keys().copied()));
+            assert_eq!(map.is_empty(), tree.is_empty());
+        }
+    }
+}
