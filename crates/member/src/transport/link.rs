@@ -27,8 +27,9 @@ const BULK_BYTES_MAX: usize = 4 << 20;
 /// The first and the longest pause after a failed connection attempt.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// [`Link::dispatch`] writes queues up to this size itself; a larger write would delay the member's own log.
-const DISPATCHED_BYTES_MAX: usize = 64 << 10;
+/// [`Link::dispatch`] writes queues up to this size itself, so that a full batch leaves before the last one is
+/// applied; a larger write would delay the member's own log.
+const DISPATCHED_BYTES_MAX: usize = 1 << 20;
 /// A buffer larger than this is freed after it was written; when the link is idle, any buffer is.
 const BUFFER_KEPT_MAX: usize = 8 << 20;
 
