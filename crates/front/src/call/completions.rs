@@ -92,9 +92,9 @@ impl Drop for PendingCall {
 }
 
 impl Completions {
-    /// Queues a watch stream that has events.
-    pub fn push_ready(&self, carried: ReadyStream) {
-        self.put(&self.ready, carried);
+    /// Queues a watch stream that has events; whether that woke the connection.
+    pub fn push_ready(&self, carried: ReadyStream) -> bool {
+        self.put(&self.ready, carried)
     }
 
     fn complete(&self, completed: CompletedCall) {
@@ -104,7 +104,7 @@ impl Completions {
     }
 
     /// Adds an item to a queue; only the first item since the last take wakes the connection.
-    fn put<T>(&self, queue: &Mutex<Vec<T>>, one: T) {
+    fn put<T>(&self, queue: &Mutex<Vec<T>>, one: T) -> bool {
         let mut queue = queue.lock();
         queue.push(one);
         let first = queue.len() == 1;
@@ -112,6 +112,7 @@ impl Completions {
         if first {
             self.connection.wake();
         }
+        first
     }
 
     /// Moves the completed calls into the empty `out`, and registers `connection` to be woken for the next one.

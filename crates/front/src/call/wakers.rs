@@ -27,9 +27,13 @@ enum Listener {
 }
 
 impl Listener {
-    fn wake(&self, stream: StreamId) {
+    /// Whether it woke a task, and did not just give more work to one that is awake.
+    fn wake(&self, stream: StreamId) -> bool {
         match self {
-            Listener::Handler(woken) => woken.notify_one(),
+            Listener::Handler(woken) => {
+                woken.notify_one();
+                true
+            }
             Listener::Connection(place) => place.completions.push_ready((stream, place.call)),
         }
     }
@@ -58,14 +62,16 @@ impl WatchWakers {
         WatchWaker { wakers: self.clone(), stream, woken: Arc::default() }
     }
 
-    /// Wakes these streams and ignores those that have ended.
-    pub fn wake(&self, ready: impl IntoIterator<Item = StreamId>) {
+    /// Wakes these streams and ignores those that have ended. Returns the number of connections woken.
+    pub fn wake(&self, ready: impl IntoIterator<Item = StreamId>) -> usize {
         let streams = self.streams.read();
+        let mut connections = 0;
         for stream in ready {
             if let Some(listener) = streams.get(&stream) {
-                listener.wake(stream);
+                connections += usize::from(listener.wake(stream));
             }
         }
+        connections
     }
 }
 

@@ -5,10 +5,12 @@
 //! load by themselves.
 //!
 //! [`Turn`] is the loop's state. Its methods for one purpose each are in `changing` (the members), `leading` (leases and
-//! transfers of leadership) and `reaching` (reads that wait for their session).
+//! transfers of leadership) and `reaching` (reads that wait for their session). `pacing` says how often
+//! watchers are woken.
 
 mod changing;
 mod leading;
+mod pacing;
 mod reaching;
 
 use std::sync::Arc;
@@ -52,11 +54,6 @@ const LEISURE_MAX: Duration = Duration::from_millis(1);
 /// Versions that lagging watchers may read, and keys that the scrubber may check, in one iteration.
 const CATCH_UP_BUDGET: usize = 2_000;
 const SCRUB_BUDGET: usize = 500;
-
-/// From this many watch streams woken at once, each delays the next wake-up by the pause below: about twice the time to
-/// serve it.
-const CROWD_MIN: usize = 64;
-const CROWD_PAUSE: Duration = Duration::from_micros(4);
 
 /// The state of the event loop.
 pub(crate) struct Turn<P: Served> {
@@ -408,11 +405,9 @@ impl<P: Served> Turn<P> {
         self.past.more_to_do = lagging || scrubbing;
         // Releases the lock first: the woken tasks will read the store.
         if !ready.is_empty() {
-            self.past.wake_at = match ready.len() {
-                0..CROWD_MIN => Time::ZERO,
-                crowd => now + CROWD_PAUSE * crowd as u32,
-            };
-            self.shared.wakers.wake(ready);
+            let streams = ready.len();
+            let connections = self.shared.wakers.wake(ready);
+            self.past.wake_at = now + pacing::pause_after(streams, connections);
         }
     }
 
