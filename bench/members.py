@@ -19,14 +19,14 @@ def free_ports(count):
     return ports
 
 
-def start(folder, flags=(), count=3):
+def start(folder, flags=(), count=3, program=SYNOD):
     """The members' processes and client addresses."""
     ports = free_ports(2 * count)
     peers = ",".join(f"m{i}=http://127.0.0.1:{ports[count + i]}" for i in range(count))
     members = []
     for i in range(count):
         client, peer = (f"http://127.0.0.1:{ports[place]}" for place in (i, count + i))
-        command = [SYNOD, "serve", f"--name=m{i}", f"--data-dir={folder}/m{i}", f"--listen-client-urls={client}",
+        command = [program, "serve", f"--name=m{i}", f"--data-dir={folder}/m{i}", f"--listen-client-urls={client}",
                    f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}",
                    f"--initial-advertise-peer-urls={peer}", f"--initial-cluster={peers}", "--log-level=error", *flags]
         members.append((subprocess.Popen(command), f"127.0.0.1:{ports[i]}"))
