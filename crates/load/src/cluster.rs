@@ -22,6 +22,9 @@ use crate::tls;
 /// How long a cluster may take to serve.
 const START_MAX: Duration = Duration::from_secs(120);
 
+/// How the name of another build of Synod begins.
+pub(crate) const OTHER_BUILD: &str = "other: ";
+
 /// The server to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contender {
@@ -62,7 +65,7 @@ impl Contender {
     /// # Errors
     /// As [`Contender::synod`].
     pub fn other_synod(program: &Path) -> Result<Contender> {
-        let name = format!("other: {}", program.display());
+        let name = format!("{OTHER_BUILD}{}", program.display());
         Ok(Contender { name, program: program.to_owned(), ..Contender::synod()? })
     }
 

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
+use crate::cluster::OTHER_BUILD;
 use crate::rows::{WITH_BY_WITHOUT, goal};
 
 /// The direction in which a figure is better.
@@ -74,6 +75,17 @@ impl Results {
         }
     }
 
+    /// Whether this server is another build of Synod.
+    fn is_build(&self, at: usize) -> bool {
+        self.contenders[at].starts_with(OTHER_BUILD)
+    }
+
+    /// The ratio to the best etcd, which the goals are about; without an etcd, to the best other build.
+    fn ratio(&self, figure: &Measured) -> f64 {
+        let has_etcd = (1..self.contenders.len()).any(|at| !self.is_build(at));
+        figure.ratio(|at| !has_etcd || !self.is_build(at))
+    }
+
     /// A Markdown table of medians with their range, the ratio of Synod to the best etcd, and the goal if there is one.
     #[must_use]
     pub fn markdown(&self) -> String {
@@ -97,7 +109,7 @@ impl Results {
                         }
                     };
                 }
-                let ratio = figure.ratio();
+                let ratio = self.ratio(figure);
                 let goal = goal(row, figure.figure);
                 let judged = match figure.figure {
                     WITH_BY_WITHOUT => median(&figure.values[0]),
@@ -148,7 +160,8 @@ impl Results {
                         .map(|(name, values)| (name.clone(), json!(values)))
                         .collect();
                     json!({
-                        "row": row, "figure": figure.figure, "unit": figure.unit, "values": by, "ratio": figure.ratio(),
+                        "row": row, "figure": figure.figure, "unit": figure.unit, "values": by, "ratio": self.ratio(figure),
+                        "ratio_to_other_builds": figure.ratio(|at| self.is_build(at)),
                         "goal": goal(row, figure.figure),
                     })
                 })
@@ -159,9 +172,10 @@ impl Results {
 }
 
 impl Measured {
-    /// Synod's median divided by the best of the others.
-    fn ratio(&self) -> f64 {
-        let others = self.values[1..].iter().filter(|values| !values.is_empty()).map(|values| median(values));
+    /// Synod's median divided by the best of the other servers that count. Those that failed have NaN, which `min` and
+    /// `max` pass over.
+    fn ratio(&self, counts: impl Fn(usize) -> bool) -> f64 {
+        let others = (1..self.values.len()).filter(|at| counts(*at)).map(|at| median(&self.values[at]));
         let best = match self.better {
             Better::More => others.fold(f64::NAN, f64::max),
             Better::Less => others.fold(f64::NAN, f64::min),
@@ -173,6 +187,26 @@ impl Measured {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// An earlier build in the same run has a ratio of its own, and does not take etcd's place.
+    #[test]
+    fn other_builds_have_their_own_ratio() {
+        let ratios = |servers: &[(&str, f64)]| {
+            let mut results = Results::new(servers.iter().map(|(name, _)| (*name).to_owned()).collect());
+            for (at, &(_, value)) in servers.iter().enumerate() {
+                results.note(
+                    "put",
+                    at,
+                    vec![Figure { name: "rate", unit: "/s", better: Better::More, value }],
+                );
+            }
+            ["ratio", "ratio_to_other_builds"].map(|name| results.json()["rows"][0][name].as_f64())
+        };
+        let (ours, before, etcd) = (("synod", 120.0), ("other: before", 80.0), ("etcd 3.7.4", 8.0));
+        assert_eq!(ratios(&[ours, before, etcd]), [Some(15.0), Some(1.5)]);
+        assert_eq!(ratios(&[ours, before]), [Some(1.5), Some(1.5)]);
+        assert_eq!(ratios(&[ours, etcd]), [Some(15.0), None]);
+    }
 
     /// Ratios use the best etcd in either direction; missed goals and rows with a worse result are marked.
     #[test]

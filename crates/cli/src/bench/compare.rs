@@ -88,7 +88,11 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
         fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
     };
     if let Some(file) = &options.json {
-        write(file, format!("{:#}\n", results.json()))?;
+        let mut json = results.json();
+        json["machine"] = machine().trim().into();
+        json["rounds"] = options.rounds.into();
+        json["seconds"] = options.seconds.into();
+        write(file, format!("{json:#}\n"))?;
     }
     if let Some(file) = &options.markdown {
         write(file, table)?;
