@@ -120,7 +120,9 @@ pub(crate) async fn experiment(
         }
         Experiment::Keys(keys) => with_keys(cluster, keys).await,
         Experiment::Watchers(watchers) => {
-            let endpoints = cluster.endpoints();
+            // The writer uses the first one: the leader, as in all other rows.
+            let mut endpoints = cluster.endpoints();
+            endpoints.rotate_left(cluster.leader().await?);
             let plan = |rate| WatchPlan {
                 endpoints: endpoints.clone(),
                 watchers,
@@ -138,6 +140,8 @@ pub(crate) async fn experiment(
                 figure("cpu", "us", Better::Less, micros(cpu) / events.max(1) as f64),
                 figure("p50", "us", Better::Less, micros(paced.meter.percentile(50.0))),
                 figure("p99", "us", Better::Less, micros(paced.meter.percentile(99.0))),
+                figure("p50 at full rate", "us", Better::Less, micros(fast.meter.percentile(50.0))),
+                figure("longest at full rate", "us", Better::Less, micros(fast.meter.percentile(100.0))),
                 figure("lost", "events", Better::Less, (fast.lost + paced.lost) as f64),
             ])
         }

@@ -118,7 +118,8 @@ pub(crate) fn rows() -> Vec<Row> {
     for (name, kind) in [("put", Kind::Put), ("get", Kind::Get)] {
         rows.push(row(&format!("scale: {name}, 10000 connections"), 3, closed(kind, 10_000, 1, 256)));
     }
-    for bytes in [16, 4096, 65_536, 1 << 20] {
+    // The last is just below the limit of a request, 1.5 MiB.
+    for bytes in [16, 4096, 65_536, 1 << 20, 1_570_000] {
         let streams = if bytes > 100_000 { 1 } else { 10 };
         rows.push(row(&format!("scale: put, values of {bytes}"), 3, closed(Kind::Put, 10, streams, bytes)));
         rows.push(row(&format!("scale: get, values of {bytes}"), 3, closed(Kind::Get, 10, streams, bytes)));
