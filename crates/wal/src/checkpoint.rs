@@ -11,6 +11,7 @@ use crate::disk::{Disk, DiskFile};
 use crate::error::LogError;
 use crate::mutants::Mutant;
 use crate::names;
+use crate::retired::Retired;
 use crate::segment::{BATCH_HEADER_BYTES, HEADER_BYTES, Header, Kind, RECORD_HEADER_BYTES, Run, seal_batch};
 
 /// A record of the log; a larger one is refused.
@@ -26,11 +27,18 @@ pub struct Superseded {
     segments: Vec<u64>,
     /// Snapshots before this one are deleted.
     snapshot: Index,
+    /// The segment whose name the checkpoint has taken.
+    replaced: Option<Retired>,
 }
 
 impl Superseded {
     pub(crate) fn new(disk: Arc<dyn Disk>, segments: Vec<u64>, snapshot: Index) -> Superseded {
-        Superseded { disk, segments, snapshot }
+        Superseded { disk, segments, snapshot, replaced: None }
+    }
+
+    pub(crate) fn with_replaced(mut self, segment: Option<Retired>) -> Superseded {
+        self.replaced = segment;
+        self
     }
 
     /// Deletes the files and reports the first failure, which does not harm the log.
@@ -56,6 +64,7 @@ impl Superseded {
             );
         }
         for name in names {
+            let _freed_afterwards = self.disk.retire(&name);
             match self.disk.remove(&name) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                     return Err(LogError::io("removing", self.disk.path(&name), error));

@@ -19,6 +19,8 @@
 
 use std::io;
 
+use crate::retired::Retired;
+
 /// A folder of files.
 pub trait Disk: Send + Sync {
     /// The full name of a file, for error messages.
@@ -53,6 +55,12 @@ pub trait Disk: Send + Sync {
     /// # Errors
     /// If it could not be removed.
     fn remove(&self, name: &str) -> io::Result<()>;
+
+    /// Holds a file that is about to be removed or replaced, so that its space is freed later and in steps. `None` if
+    /// there is no such file, or freeing it takes this disk no time.
+    fn retire(&self, _name: &str) -> Option<Retired> {
+        None
+    }
 
     /// Makes every creation, rename and removal so far durable.
     ///

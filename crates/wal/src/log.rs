@@ -430,6 +430,8 @@ impl Log {
         let checkpoint = Checkpoint { snapshot: snapshot.0, bytes: 0, records: records_count };
         header.checkpoint = Some(checkpoint);
         let applied = self.applied;
+        // Otherwise the rename would free that segment, on the log's own thread.
+        let replaced = self.disk.retire(&names::segment(number));
         let placed = self.place_segment(&mut header, |header, file| {
             let bytes = write_checkpoint(header, file, records, applied)?;
             header.checkpoint = Some(Checkpoint { bytes, ..checkpoint });
@@ -442,7 +444,7 @@ impl Log {
         }
         placed?;
         self.statistics.checkpoints += 1;
-        Ok(Some(self.superseded(header.number, snapshot)))
+        Ok(Some(self.superseded(header.number, snapshot).with_replaced(replaced)))
     }
 
     /// Checks that the snapshot of a checkpoint exists.

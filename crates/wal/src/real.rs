@@ -9,6 +9,7 @@ use rustix::fs::OFlags;
 
 use crate::disk::{Disk, DiskFile, Entry, EntryKind};
 use crate::error::LogError;
+use crate::retired::Retired;
 
 /// The lock file of a folder.
 const LOCK_NAME: &str = "lock";
@@ -87,12 +88,27 @@ impl RealDisk {
         Ok(self)
     }
 
+    /// The folder that a file is in.
+    fn home(&self, name: &str) -> &RealDisk {
+        self.log.as_deref().filter(|_| is_segment(name)).unwrap_or(self)
+    }
+
     /// Where a file is.
     fn place(&self, name: &str) -> PathBuf {
-        match &self.log {
-            Some(log) if is_segment(name) => log.folder.join(name),
-            _ => self.folder.join(name),
+        self.home(name).folder.join(name)
+    }
+
+    fn open_file(&self, name: &str) -> io::Result<File> {
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            // A link may lead anywhere, and opening a pipe would block for ever.
+            .custom_flags((OFlags::NOFOLLOW | OFlags::NONBLOCK).bits() as i32)
+            .open(self.place(name))?;
+        if !file.metadata()?.is_file() {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
         }
+        Ok(file)
     }
 
     /// Warnings about the folder, for the operator.
@@ -175,20 +191,11 @@ impl Disk for RealDisk {
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let file =
             OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(self.place(name))?;
-        Ok(Box::new(RealFile(file)))
+        Ok(RealFile::shared(file))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            // A link may lead anywhere, and opening a pipe would block for ever.
-            .custom_flags((OFlags::NOFOLLOW | OFlags::NONBLOCK).bits() as i32)
-            .open(self.place(name))?;
-        if !file.metadata()?.is_file() {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
-        }
-        Ok(Box::new(RealFile(file)))
+        Ok(RealFile::shared(self.open_file(name)?))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -199,6 +206,12 @@ impl Disk for RealDisk {
         fs::remove_file(self.place(name))
     }
 
+    fn retire(&self, name: &str) -> Option<Retired> {
+        // Not a copy of `handle`: a failed sync is reported once for all copies, and the log must see it.
+        let folder = File::open(&self.home(name).folder).ok()?;
+        Some(Retired { file: self.open_file(name).ok()?, folder })
+    }
+
     fn sync_dir(&self) -> io::Result<()> {
         self.handle.sync_all()?;
         self.log.as_ref().map_or(Ok(()), |log| log.handle.sync_all())
@@ -207,6 +220,15 @@ impl Disk for RealDisk {
 
 /// An open file of the operating system (close-on-exec, as all files opened by the standard library).
 struct RealFile(File);
+
+impl RealFile {
+    /// Takes the shared lock that keeps [`Retired`] from shortening the file.
+    fn shared(file: File) -> Box<dyn DiskFile> {
+        // Where there are no locks, `Retired` gets none either.
+        let _ = file.try_lock_shared();
+        Box::new(RealFile(file))
+    }
+}
 
 impl DiskFile for RealFile {
     fn length(&self) -> io::Result<u64> {

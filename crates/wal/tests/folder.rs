@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use support::{IDENTITY, Numbered, OPTIONS, row, snapshot_state};
 use synod_core::{Index, NodeId};
-use synod_wal::{Identity, Log, LogError, RealDisk, Recovery};
+use synod_wal::{Disk, Identity, Log, LogError, RealDisk, Recovery};
 
 fn open(folder: &Path) -> Result<(Log, Recovery), LogError> {
     open_as(folder, IDENTITY)
@@ -249,4 +249,48 @@ fn a_folder_that_is_none() {
         "{}",
         message(&file.join("below"))
     );
+}
+
+/// A retired file is shortened only once it has no name and no reader: a snapshot may be on its way to a peer, or linked
+/// into a backup.
+#[test]
+fn only_unused_files_are_freed_in_steps() -> Result<(), Box<dyn std::error::Error>> {
+    const BYTES: u64 = 5 << 20;
+    let temporary = tempfile::tempdir()?;
+    let disk = RealDisk::open(temporary.path())?;
+    for (name, left) in [("unused", 0), ("read", BYTES), ("linked", BYTES), ("kept", BYTES)] {
+        disk.create(name)?.preallocate(BYTES)?;
+        let witness = fs::File::open(disk.path(name))?;
+        let _reader = (name == "read").then(|| disk.open(name)).transpose()?;
+        if name == "linked" {
+            fs::hard_link(disk.path(name), disk.path("backup"))?;
+        }
+        let retired = disk.retire(name);
+        if name != "kept" {
+            disk.remove(name)?;
+        }
+        drop(retired);
+        assert_eq!(witness.metadata()?.len(), left, "{name}");
+    }
+    Ok(())
+}
+
+/// The segment whose name a checkpoint takes is freed with the other old files, not while the log waits.
+#[test]
+fn a_replaced_segment_is_freed_later() -> Result<(), Box<dyn std::error::Error>> {
+    let temporary = tempfile::tempdir()?;
+    let (mut log, _) = open(temporary.path())?;
+    log.append_bytes(&vec![1; 3 << 20])?;
+    log.begin_checkpoint()?;
+    let files = fs::read_dir(temporary.path())?.flatten();
+    let largest =
+        files.max_by_key(|file| file.metadata().map_or(0, |found| found.len())).ok_or("no files")?;
+    let witness = fs::File::open(largest.path())?;
+    let superseded = log.finish_checkpoint(Index::ZERO, &[7u64])?.ok_or("no checkpoint")?;
+    assert!(witness.metadata()?.len() > 3 << 20);
+    superseded.remove()?;
+    assert_eq!(witness.metadata()?.len(), 0);
+    drop(log);
+    assert_eq!(open(temporary.path())?.1.records, [&[7u8][..]]);
+    Ok(())
 }
