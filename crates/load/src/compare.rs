@@ -12,6 +12,7 @@ use anyhow::Result;
 
 use crate::cluster::{Cluster, Contender};
 use crate::experiments::experiment;
+use crate::memory;
 use crate::results::Results;
 pub use crate::rows::names;
 use crate::rows::{Experiment, Row, rows};
@@ -28,6 +29,8 @@ pub struct Options {
     pub folder: PathBuf,
     /// Only experiments whose names begin with one of these.
     pub only: Vec<String>,
+    /// Whether free memory is written to before each experiment, for all servers alike.
+    pub warms_memory: bool,
 }
 
 /// Runs the selected experiments; `say` gets progress messages.
@@ -70,6 +73,9 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
                         cluster = start(&mut say).await?;
                     }
                     say(&format!("round {round}: {}: {}", contender.name, row.name));
+                    if options.warms_memory {
+                        memory::warm();
+                    }
                     let figures = experiment(&mut cluster, row, options.measure, best_etcd_put).await;
                     match figures {
                         Ok(figures) => {

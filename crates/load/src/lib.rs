@@ -45,6 +45,7 @@ mod history;
 pub mod html;
 pub mod login;
 pub mod measure;
+mod memory;
 mod pace;
 pub mod plan;
 pub mod process;

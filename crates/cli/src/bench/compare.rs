@@ -36,6 +36,9 @@ pub(super) struct Options {
     /// Additional flags for Synod's members, such as --protocol=multipaxos
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     synod_flag: Vec<String>,
+    /// Write to 3 GiB of free memory before each experiment, for virtual machines where its first use is slow.
+    #[arg(long)]
+    warm_memory: bool,
     /// Write every value of every round as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -80,6 +83,7 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
         measure: Duration::from_secs_f64(options.seconds),
         folder: options.data_dir.clone(),
         only: options.only.clone(),
+        warms_memory: options.warm_memory,
     };
     let results = compare(&plan, |said| eprintln!("{said}")).await?;
     let table = format!("{}\n{}", machine(), results.markdown());
