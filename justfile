@@ -109,10 +109,23 @@ fuzz target seconds="60":
 compare +etcd:
     bench/compare {{etcd}}
 
+# The rows that fill memory fastest, after free memory was written to (docs/figures.md).
+warm etcd:
+    cargo run --release -- bench compare --etcd {{etcd}} --warm-memory --seconds 2 --only put --only "scale: put, values of 65536" --json target/warm.json
+
+# Ten million keys on one member, beside etcd (docs/figures.md).
+huge etcd:
+    cargo run --release -- bench compare --etcd {{etcd}} --only huge --rounds 1 --json target/huge.json
+
+# All tables with peers, measured and written into docs/figures.md; further programs as for `stores`. Needs perf, and 45 minutes.
+figures etcd *programs: (compare etcd "-- --seconds 2") (warm etcd) (huge etcd) (stores "--seconds 2 --etcd" etcd programs) (stages "--etcd" etcd)
+    cargo xtask figures
+
 # A put's processor time by stage, from a profile, beside the limits (docs/figures.md). Needs perf.
-stages:
+stages *flags:
     cargo build --release
-    bench/stages | tee target/stages.md
+    cargo build --release -p synod-load --example bare
+    bench/stages {{flags}} | tee target/stages.md
 
 # An hour's load with snapshots and compactions: does anything grow with time? `just soak --minutes 60`.
 soak *flags:

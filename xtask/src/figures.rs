@@ -14,6 +14,9 @@ const PAGE: &str = "docs/figures.md";
 /// The measurements that write a table, by the names of their recipes and parts.
 const TABLES: [&str; 5] = ["family", "stores", "stages", "soak", "checker"];
 
+/// The runs of `bench/compare`, by the names of their files and parts.
+const COMPARISONS: [&str; 3] = ["compare", "warm", "huge"];
+
 /// Writes into the page what was measured since; what was not stays as it is.
 ///
 /// # Errors
@@ -22,17 +25,14 @@ pub(crate) fn write(workspace: &Path) -> Result<()> {
     let page = workspace.join(PAGE);
     let mut text = fs::read_to_string(&page).with_context(|| format!("read {}", page.display()))?;
     let outcome = |name: &str| fs::read_to_string(workspace.join("target").join(name)).ok();
-    let compared = outcome("compare.json");
-    let found: Vec<(&str, String)> =
+    let mut found: Vec<(&str, String)> =
         TABLES.into_iter().filter_map(|name| Some((name, outcome(&format!("{name}.md"))?))).collect();
-    ensure!(
-        compared.is_some() || !found.is_empty(),
-        "nothing was measured: run `just compare ETCD` or another"
-    );
-    if let Some(compared) = compared {
-        let compared = serde_json::from_str(&compared).context("target/compare.json")?;
-        text = with(&text, "compare", &tables(&compared)?)?;
+    for name in COMPARISONS {
+        let Some(compared) = outcome(&format!("{name}.json")) else { continue };
+        let compared = serde_json::from_str(&compared).with_context(|| format!("target/{name}.json"))?;
+        found.push((name, format!("{}\n\n{}", conditions(&compared), tables(&compared)?)));
     }
+    ensure!(!found.is_empty(), "nothing was measured: run `just compare ETCD` or another");
     for (name, table) in found {
         text = with(&text, name, &table)?;
     }
@@ -46,6 +46,20 @@ fn with(page: &str, name: &str, part: &str) -> Result<String> {
     let (head, rest) = page.split_once(&begin).with_context(|| format!("{PAGE} lacks the line {begin}"))?;
     let (_, tail) = rest.split_once(&end).with_context(|| format!("{PAGE} lacks the line {end}"))?;
     Ok(format!("{head}{begin}\n\n{}\n\n{end}{tail}", part.trim()))
+}
+
+/// The versions, the machine and the rounds of a comparison.
+fn conditions(outcome: &Value) -> String {
+    let names = outcome["contenders"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let shown: Vec<&str> =
+        names.filter(|name| name.starts_with("synod") || name.starts_with("etcd")).collect();
+    let machine = outcome["machine"].as_str().unwrap_or("an unknown machine");
+    format!(
+        "{}; {machine}. Rounds: {}, with loads of {} s.",
+        shown.join(", "),
+        outcome["rounds"],
+        outcome["seconds"]
+    )
 }
 
 /// One table for each set of figures that several loads share.
@@ -70,11 +84,13 @@ fn tables(outcome: &Value) -> Result<String> {
         let titles: Vec<String> = figures.iter().map(title).collect();
         let place = sets.iter().position(|(known, _)| *known == titles).unwrap_or(sets.len());
         if place == sets.len() {
-            let head =
-                titles.iter().fold("| load |".to_owned(), |head, title| head + &format!(" {title} | etcd |"));
-            sets.push((titles, format!("{head}\n|---|{}\n", "---:|---:|".repeat(figures.len()))));
+            let head = titles
+                .iter()
+                .fold("| load | ratio |".to_owned(), |head, title| head + &format!(" {title} | etcd |"));
+            sets.push((titles, format!("{head}\n|---|---:|{}\n", "---:|---:|".repeat(figures.len()))));
         }
-        let mut line = format!("| {} |", load.trim_start_matches("scale: "));
+        let mut line =
+            format!("| {} | {} |", load.trim_start_matches("scale: "), written(figures[0]["ratio"].as_f64()));
         for (place, figure) in figures.into_iter().enumerate() {
             let (ours, etcd) = pair(figure);
             // The first figure is the rate or the size: its spread tells how quiet the machine was.
@@ -156,12 +172,14 @@ mod tests {
                 row("keys", "resident", "MiB", 0.5.into(), &[353.4]),
             ],
             "failures": ["round 1: no"],
+            "contenders": ["synod 0.1.0", "other: old/synod", "etcd 3.5.1"], "machine": "2 cores", "rounds": 2, "seconds": 0.5,
         });
+        assert_eq!(conditions(&outcome), "synod 0.1.0, etcd 3.5.1; 2 cores. Rounds: 2, with loads of 0.5 s.");
         assert_eq!(
             tables(&outcome).unwrap(),
-            "| load | rate a second | etcd | cpu, us | etcd |\n|---|---:|---:|---:|---:|\n\
-             | put | 116,000 ±5% | 3.00 ±33% | 10.7 | 3.00 |\n| get | 0.20 | 3.00 ±33% | – | 3.00 |\n\n\
-             | load | resident, MiB | etcd |\n|---|---:|---:|\n| keys | 353 | 3.00 ±33% |\n\n\
+            "| load | ratio | rate a second | etcd | cpu, us | etcd |\n|---|---:|---:|---:|---:|---:|\n\
+             | put | 7.00 | 116,000 ±5% | 3.00 ±33% | 10.7 | 3.00 |\n| get | – | 0.20 | 3.00 ±33% | – | 3.00 |\n\n\
+             | load | ratio | resident, MiB | etcd |\n|---|---:|---:|---:|\n| keys | 0.50 | 353 | 3.00 ±33% |\n\n\
              Failed:\n\n- round 1: no\n\n"
         );
         assert!(tables(&serde_json::json!({})).is_err());
