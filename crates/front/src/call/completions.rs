@@ -163,7 +163,8 @@ mod tests {
         let waker = Waker::from(count.clone());
         let mut out = Vec::new();
         completions.take(&mut out, &waker);
-        (0..100).for_each(|call| completions.push_ready((StreamId::default(), call)));
+        let woken = (0..100).filter(|call| completions.push_ready((StreamId::default(), *call)));
+        assert_eq!(woken.count(), 1);
         assert_eq!(count.0.load(Ordering::Relaxed), 1);
         completions.take(&mut out, &waker);
         assert_eq!(out.len(), 100);
