@@ -118,7 +118,7 @@ huge etcd:
     cargo run --release -- bench compare --etcd {{etcd}} --only huge --rounds 1 --json target/huge.json
 
 # All tables with peers, measured and written into docs/figures.md; further programs as for `stores`. Needs perf, and 45 minutes.
-figures etcd *programs: (compare etcd "-- --seconds 2") (warm etcd) (huge etcd) (stores "--seconds 2 --etcd" etcd programs) (stages "--etcd" etcd)
+figures etcd *programs: (compare etcd "-- --seconds 2") (warm etcd) (huge etcd) (stores "--seconds 2 --etcd" etcd programs) (stages "--seconds 5 --etcd" etcd)
     cargo xtask figures
 
 # A put's processor time by stage, from a profile, beside the limits (docs/figures.md). Needs perf.
