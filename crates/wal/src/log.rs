@@ -442,6 +442,11 @@ impl Log {
         if let Err(LogError::NoSpace { .. }) = placed {
             self.following = Some(following);
         }
+        if let Some(fatal) = self.fatal.clone() {
+            // The rename may not be durable, and a second sync proves nothing: the segment must stay whole.
+            std::mem::forget(replaced);
+            return Err(fatal);
+        }
         placed?;
         self.statistics.checkpoints += 1;
         Ok(Some(self.superseded(header.number, snapshot).with_replaced(replaced)))
