@@ -468,16 +468,13 @@ impl Arena {
         Some((At::new(chunk, offset, record.tombstone), record))
     }
 
-    /// The IDs of all chunks, in the order of the history.
-    pub(crate) fn chunk_names(&self) -> Vec<u32> {
-        self.order.iter().map(|sealed| sealed.id).chain([self.tail.id]).collect()
+    /// All chunks with their IDs, in the order of the history.
+    pub(crate) fn chunks(&self) -> impl Iterator<Item = (u32, &[u8])> {
+        self.order.iter().map(|sealed| sealed.id).chain([self.tail.id]).map(|id| (id, self.bytes(id)))
     }
 
-    /// The bytes of a record, header included.
-    pub(crate) fn raw(&self, chunk: u32, offset: u32) -> &[u8] {
-        let bytes = &self.bytes(chunk)[offset as usize..];
-        let mut rest = bytes;
-        Record::parse(&mut rest).expect("the arena holds records that it wrote itself");
-        &bytes[..bytes.len() - rest.len()]
+    /// The IDs of all chunks, in the order of the history.
+    pub(crate) fn chunk_names(&self) -> Vec<u32> {
+        self.chunks().map(|(id, _)| id).collect()
     }
 }

@@ -25,6 +25,7 @@ mod fields;
 pub mod hash;
 pub mod history;
 mod index;
+mod kept;
 mod leaf;
 pub mod lease;
 pub mod lessor;

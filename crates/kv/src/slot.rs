@@ -39,6 +39,11 @@ impl Slot {
         Slot { head, older: None }
     }
 
+    /// The number of versions.
+    pub(crate) fn len(&self) -> usize {
+        self.older.as_ref().map_or(0, |older| older.len()) + 1
+    }
+
     /// All versions, oldest first.
     pub(crate) fn versions(&self) -> impl Iterator<Item = At> + '_ {
         self.older.iter().flat_map(|older| older.iter().map(|version| version.at)).chain([self.head])

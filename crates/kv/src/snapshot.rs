@@ -33,6 +33,7 @@ use synod_core::{Frozen, Index, NodeId, SnapshotRef, Wire};
 
 use crate::arena::{Accounts, Arena, At, Record, Rev};
 use crate::auth::{Auth, AuthState};
+use crate::kept::Kept;
 use crate::lease::{Lease, Leases};
 use crate::marks::{Convergent, Mark, Swept};
 use crate::mutants::Mutant;
@@ -124,8 +125,13 @@ impl Writer<'_> {
     }
 
     fn bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.buffer.extend_from_slice(bytes);
-        self.flush_if(WRITE_BYTES)
+        if bytes.len() < WRITE_BYTES {
+            self.buffer.extend_from_slice(bytes);
+            return self.flush_if(WRITE_BYTES);
+        }
+        self.flush_if(1)?;
+        self.crc = crc32c::crc32c_append(self.crc, bytes);
+        self.out.write_all(bytes)
     }
 
     /// Bytes with their length.
@@ -194,49 +200,22 @@ impl Frozen for FrozenStore {
 impl FrozenStore {
     fn write_versions(&self, to: &mut Writer<'_>) -> io::Result<()> {
         let View { arena, index, compacted, .. } = &self.view;
-        // The kept records by chunk; their sorted offsets give each record its number.
-        let names = arena.chunk_names();
-        let mut ranks = vec![0; names.iter().max().map_or(0, |name| *name as usize + 1)];
-        for (rank, name) in names.iter().enumerate() {
-            ranks[*name as usize] = rank;
-        }
         let holds = Mutant::SnapshotHoldsCompacted.is_on();
-        let doomed = |slot: &Slot| if holds { 0 } else { slot.doomed(arena, *compacted) };
-        let mut kept: Vec<Vec<u32>> = vec![Vec::new(); names.len()];
-        let mut keys = 0u64;
-        for (_, slot) in index.slots(index.first(), index.end()) {
-            let before = keys;
-            for at in slot.versions().skip(doomed(slot)) {
-                kept[ranks[at.chunk() as usize]].push(at.offset());
-                keys = before + 1;
-            }
-        }
-        let mut first_number = Vec::with_capacity(kept.len());
+        // Each key that has versions left, with the number of its compacted ones.
+        let keys = || {
+            let slots = index.slots(index.first(), index.end());
+            let slots = slots.map(|(_, slot)| (slot, if holds { 0 } else { slot.doomed(arena, *compacted) }));
+            slots.filter(|(slot, doomed)| *doomed < slot.len())
+        };
         let mut count = 0;
-        for offsets in &mut kept {
-            offsets.sort_unstable();
-            first_number.push(count);
-            count += offsets.len();
-        }
-        to.number(count as u64)?;
-        for (name, offsets) in names.iter().zip(&kept) {
-            for offset in offsets {
-                to.bytes(arena.raw(*name, *offset))?;
-            }
-        }
-        to.number(keys)?;
-        for (_, slot) in index.slots(index.first(), index.end()) {
-            let doomed = doomed(slot);
-            let versions = slot.versions().count() - doomed;
-            if versions == 0 {
-                continue;
-            }
-            to.number(versions as u64)?;
-            for at in slot.versions().skip(doomed) {
-                let rank = ranks[at.chunk() as usize];
-                let within = kept[rank].binary_search(&at.offset()).expect("it was collected above");
-                to.number((first_number[rank] + within) as u64)?;
-            }
+        let versions = keys().inspect(|_| count += 1).flat_map(|(slot, doomed)| slot.versions().skip(doomed));
+        let kept = Kept::of(arena, versions);
+        to.number(kept.count() as u64)?;
+        kept.runs().try_for_each(|run| to.bytes(run))?;
+        to.number(count)?;
+        for (slot, doomed) in keys() {
+            to.number((slot.len() - doomed) as u64)?;
+            slot.versions().skip(doomed).try_for_each(|at| to.number(kept.number(at) as u64))?;
         }
         Ok(())
     }
