@@ -11,7 +11,7 @@ use synod_core::{Wire, WireError};
 use crate::auth::{AuthOp, Caller};
 use crate::fields::{i64_from, put_i64, put_tagged, put_text, text_from, unknown};
 use crate::op::{Alarm, AlarmAction, AlarmKind, ClientId, ClientRequest, MemberAttributes, Once, Op, Signed};
-use crate::record::{take_slice, take_varint};
+use crate::record::{KeyValue, take_slice, take_varint};
 use crate::txn_wire::{
     DELETE_RANGE, LIST_MAX, PUT, TXN, decode_delete, decode_put, decode_txn, encode_delete, encode_put,
     encode_txn,
@@ -275,6 +275,13 @@ impl Op {
             (&(PUT | DELETE_RANGE), mut rest) => take_slice(&mut rest),
             _ => None,
         }
+    }
+
+    /// The key and the value, if the command with this payload is a put without a lease or an option.
+    pub(crate) fn plain_put(payload: &[u8]) -> Option<KeyValue<'_>> {
+        let mut rest = payload.strip_prefix(&[PUT])?;
+        let (key, value) = (take_slice(&mut rest)?, take_slice(&mut rest)?);
+        (rest == [0, 0]).then_some(KeyValue { key, value, ..KeyValue::default() })
     }
 
     /// The payload of a command with this operation.

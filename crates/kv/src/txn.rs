@@ -29,11 +29,16 @@ const READ_AT_ONCE: usize = 512;
 /// What a put adds to the store's size, for the quota, without its key and value.
 const PUT_COST_BYTES: u64 = 256;
 
+/// As [`Put::cost`].
+pub(crate) fn put_cost(key: &[u8], value: &[u8]) -> u64 {
+    PUT_COST_BYTES + key.len() as u64 + value.len() as u64
+}
+
 impl Put {
     /// The most that this can add to the store's size, for the quota.
     #[must_use]
     pub fn cost(&self) -> u64 {
-        PUT_COST_BYTES + self.key.len() as u64 + self.value.len() as u64
+        put_cost(&self.key, &self.value)
     }
 
     fn must_exist(&self) -> bool {
@@ -241,7 +246,6 @@ impl<'a> Writer<'a> {
 
     /// Sets a key; the put was checked before.
     pub(crate) fn put(&mut self, put: &Put) -> PutReply {
-        let rev = self.next();
         let mut kept = Bytes::new();
         let mut pair = KeyValue { key: &put.key, value: &put.value, lease: put.lease, ..KeyValue::default() };
         if put.must_exist()
@@ -257,12 +261,18 @@ impl<'a> Writer<'a> {
         if put.flags.ignore_value {
             pair.value = &kept;
         }
-        let change = self.mvcc.put(rev, pair);
+        let before = self.set(pair).filter(|_| self.wants(put.flags.prev_kv));
+        let prev_kv = before.map(|at| Bytes::copy_from_slice(self.encoded(at)));
+        PutReply { revision: self.next_revision(), prev_kv }
+    }
+
+    /// Gives a key the value and the lease of `pair`; returns its previous version, if it existed.
+    pub(crate) fn set(&mut self, pair: KeyValue<'_>) -> Option<At> {
+        let change = self.mvcc.put(self.next(), pair);
         let before = change.before.map(|at| self.mvcc.view.arena.record(at));
-        self.leases.attach(&put.key, before.map_or(0, |record| record.lease()), pair.lease);
+        self.leases.attach(pair.key, before.map_or(0, |record| record.lease()), pair.lease);
         self.changes.push(change);
-        let prev_kv = change.before.filter(|_| self.wants(put.flags.prev_kv));
-        PutReply { revision: rev.main, prev_kv: prev_kv.map(|at| Bytes::copy_from_slice(self.encoded(at))) }
+        change.before
     }
 
     /// Deletes the keys of an interval.

@@ -1,8 +1,8 @@
 //! The store: a state machine of versions, leases, alarms, members' attributes and watchers.
 //!
-//! [`Store::apply_op`] is the only entry point for changes. It first calls `Store::admit`, the only place that
-//! checks alarms and the quota, in log order and by replicated state alone; then it executes the operation, and
-//! finally passes the changes to the watchers. Reads use [`Store::view`] and its copies.
+//! [`Store::apply_op`] judges all changes. It first calls `Store::admit`, the only place that refuses for alarms
+//! and the quota, in log order and by replicated state alone; then it executes the operation, and finally passes
+//! the changes to the watchers. Reads use [`Store::view`] and its copies.
 //!
 //! Replicated state: versions, leases, alarms, members' attributes, the quota, the last applied position, the
 //! table of exactly-once requests, users and roles. Local state: watchers, the expiry of leases, logins, and
@@ -13,6 +13,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `machine` | the interface for the replica: commands in, snapshots out and in |
+//! | `plain` | the short way for puts that cannot be refused |
 //! | `once` | exactly-once requests |
 //! | `auth` | users and roles |
 //! | `convergent` | the store without a total order of commands |
@@ -25,6 +26,7 @@ mod founding;
 mod machine;
 mod merge;
 mod once;
+mod plain;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -121,6 +123,9 @@ impl Store {
     pub fn apply_command(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
         assert!(at >= self.applied, "positions ascend: {at:?} after {:?}", self.applied);
         self.applied = at;
+        if let Some(reply) = self.apply_plain(&command.payload, audience) {
+            return reply;
+        }
         match Op::decode_all(command.payload.clone()) {
             Ok(op) => self.apply_op(&op, command.id.origin, audience),
             Err(_) => self.reply(Err(OpError::Malformed)),
@@ -230,7 +235,10 @@ impl Store {
     }
 
     pub(crate) fn is_over_quota(&self, op: &Op) -> bool {
-        let cost = op.cost();
+        self.exceeds_quota(op.cost())
+    }
+
+    fn exceeds_quota(&self, cost: u64) -> bool {
         cost > 0 && self.quota > 0 && self.size().saturating_add(cost) >= self.quota
     }
 
