@@ -247,6 +247,11 @@ impl Cluster {
         self.members.iter().map(|member| member.client).collect()
     }
 
+    /// The folder with the members' data.
+    pub(crate) fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
     /// The ids of the running processes.
     #[must_use]
     pub fn pids(&self) -> Vec<u32> {

@@ -11,6 +11,7 @@ use synod_api::etcdserverpb as pb;
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::connect::call;
+use crate::disk_probe::DiskProbe;
 use crate::drive::{fill, run};
 use crate::greedy;
 use crate::measure::Meter;
@@ -70,24 +71,7 @@ pub(crate) async fn experiment(
             let cpu = (cluster.usage()?.cpu - before) / u32::try_from(made).unwrap_or(u32::MAX);
             Ok(of_requests(made as f64 / elapsed.as_secs_f64(), cpu, &meter))
         }
-        Experiment::Greedy(form) => {
-            let mut plan = plan(cluster, measure, Kind::Put, 10, 10, 256).await?;
-            let leader = plan.endpoints[0];
-            fill(leader, GREEDY_KEYS, 16, 256).await?;
-            settle(cluster).await?;
-            plan.pace = Pace::Open { rate: GREEDY_RATE };
-            let before = cluster.usage()?.cpu;
-            let reader = greedy::Reader::start(leader, form, GREEDY_KEYS)?;
-            let report = measured(cluster, &plan).await;
-            let (keys, elapsed) = reader.stop()?;
-            let report = report?;
-            let mut figures =
-                vec![figure("keys read", "/s", Better::More, keys as f64 / elapsed.as_secs_f64())];
-            let cpu = cluster.usage()?.cpu - before;
-            figures.push(figure("cpu", "us a key", Better::Less, micros(cpu) / keys.max(1) as f64));
-            figures.extend(waits(&report.outcome.meter));
-            Ok(figures)
-        }
+        Experiment::Greedy(form) => beside_a_greedy_client(cluster, measure, form).await,
         Experiment::HalfRate => {
             let rate = if etcd_put > 0.0 { etcd_put / 2.0 } else { 5000.0 };
             let mut plan = plan(cluster, measure, Kind::Put, 20, 50, 256).await?;
@@ -232,6 +216,36 @@ pub(crate) async fn measured(cluster: &Cluster, plan: &Plan) -> Result<Report> {
         report.outcome.meter.errors
     );
     Ok(report)
+}
+
+/// Puts at a fixed rate while one client reads everything.
+async fn beside_a_greedy_client(
+    cluster: &Cluster,
+    measure: Duration,
+    form: greedy::Form,
+) -> Result<Vec<Figure>> {
+    let mut plan = plan(cluster, measure, Kind::Put, 10, 10, 256).await?;
+    let leader = plan.endpoints[0];
+    fill(leader, GREEDY_KEYS, 16, 256).await?;
+    settle(cluster).await?;
+    plan.pace = Pace::Open { rate: GREEDY_RATE };
+    let before = cluster.usage()?.cpu;
+    let probe = DiskProbe::start(cluster.folder())?;
+    let reader = greedy::Reader::start(leader, form, GREEDY_KEYS)?;
+    let report = measured(cluster, &plan).await;
+    let sync = report
+        .as_ref()
+        .map_or(Ok(Duration::ZERO), |report| probe.longest(Instant::now() - report.outcome.elapsed));
+    let (keys, elapsed) = reader.stop()?;
+    let cpu = micros(cluster.usage()?.cpu - before) / keys.max(1) as f64;
+    let figure = |name, unit, better, value| Figure { name, unit, better, value };
+    let mut figures = vec![
+        figure("keys read", "/s", Better::More, keys as f64 / elapsed.as_secs_f64()),
+        figure("cpu", "us a key", Better::Less, cpu),
+    ];
+    figures.extend(waits(&report?.outcome.meter));
+    figures.push(figure("longest sync of the disk", "us", Better::Less, micros(sync?)));
+    Ok(figures)
 }
 
 async fn with_keys(cluster: &mut Cluster, keys: u64) -> Result<Vec<Figure>> {

@@ -22,6 +22,7 @@
 //! | `measure` | histograms, and throughput by second |
 //! | `timeline` | results over time, for plots |
 //! | `process` | CPU and memory of the server processes, from the kernel |
+//! | `disk_probe` | the longest sync of the disk during a load |
 //! | `cluster` | clusters of local processes, Synod or etcd |
 //! | `compare` | Synod and etcd in alternation |
 //! | `rows`, `experiments`, `greedy` | what is compared, and how each row is measured |
@@ -36,6 +37,7 @@ pub mod cluster;
 pub mod compare;
 mod connect;
 mod connection;
+mod disk_probe;
 pub mod drive;
 mod experiments;
 pub mod family;
