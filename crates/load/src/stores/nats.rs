@@ -49,6 +49,11 @@ pub(super) async fn start(program: &Path, folder: &Path) -> Result<Servers> {
     Ok(servers)
 }
 
+/// The subject for a connection's answers. Connections to different members may have the same local port.
+fn inbox(local: SocketAddr, member: SocketAddr) -> String {
+    format!("_INBOX.{}.{}", local.port(), member.port())
+}
+
 /// A connection in NATS' protocol.
 pub(super) struct Session {
     socket: BufReader<TcpStream>,
@@ -59,7 +64,7 @@ pub(super) struct Session {
 impl Session {
     pub(super) async fn connect(endpoint: SocketAddr) -> Result<Session> {
         let socket = connect(endpoint).await?;
-        let inbox = format!("_INBOX.{}", socket.get_ref().local_addr()?.port());
+        let inbox = inbox(socket.get_ref().local_addr()?, endpoint);
         let mut session = Session { socket, inbox };
         let options = json!({
             "verbose": false, "pedantic": false, "headers": true, "no_responders": true, "protocol": 1,
@@ -125,5 +130,18 @@ impl Session {
                 _ => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// No client gets the answers of another that shares one of its ports.
+    #[test]
+    fn inboxes_differ() {
+        let inbox = |local, member| inbox(loopback(local), loopback(member));
+        assert_ne!(inbox(40_000, 4222), inbox(40_000, 4223));
+        assert_ne!(inbox(40_000, 4222), inbox(40_001, 4222));
     }
 }
