@@ -14,10 +14,10 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// A thread that writes one page again and again, and syncs it. Dropping it ends the thread.
 pub(crate) struct DiskProbe {
     stop: mpsc::Sender<()>,
-    thread: JoinHandle<io::Result<Vec<Sync>>>,
+    thread: JoinHandle<io::Result<Vec<TimedSync>>>,
 }
 
-struct Sync {
+struct TimedSync {
     ended: Instant,
     took: Duration,
 }
@@ -45,11 +45,11 @@ impl DiskProbe {
     }
 }
 
-fn sync(file: &File) -> io::Result<Sync> {
+fn sync(file: &File) -> io::Result<TimedSync> {
     let began = Instant::now();
     file.write_all_at(&[1; 4096], 0)?;
     file.sync_data()?;
-    Ok(Sync { ended: Instant::now(), took: began.elapsed() })
+    Ok(TimedSync { ended: Instant::now(), took: began.elapsed() })
 }
 
 #[cfg(test)]
