@@ -251,12 +251,15 @@ struct Sealed {
     last: Rev,
 }
 
-/// Turns a buffer into shared bytes; copies it only if much of its capacity is unused.
-fn without_waste(mut bytes: Vec<u8>) -> Bytes {
-    if bytes.capacity() - bytes.len() > CHUNK_BYTES / 16 {
-        bytes.shrink_to_fit();
+/// Takes the content of a buffer as shared bytes. If much of its capacity is unused, it is copied and the buffer stays:
+/// shrinking it would leave a gap in the heap that is too short for the next long value.
+fn without_waste(buffer: &mut Vec<u8>) -> Bytes {
+    if buffer.capacity() - buffer.len() <= CHUNK_BYTES / 16 {
+        return std::mem::take(buffer).into();
     }
-    bytes.into()
+    let copy = Bytes::copy_from_slice(buffer);
+    buffer.clear();
+    copy
 }
 
 /// A chunk that is being filled.
@@ -371,10 +374,13 @@ impl Arena {
     /// Seals the tail as a chunk, and starts an empty one.
     fn seal(&mut self) {
         let (id, last) = (self.tail.id, self.tail.last);
-        let sealed = std::mem::replace(&mut self.tail.bytes, Vec::with_capacity(CHUNK_BYTES));
+        let sealed = without_waste(&mut self.tail.bytes);
+        if self.tail.bytes.capacity() != CHUNK_BYTES {
+            self.tail.bytes = Vec::with_capacity(CHUNK_BYTES);
+        }
         self.order.push(Sealed { id, last });
         self.sealed_bytes += sealed.len();
-        self.chunks[id as usize] = Some(without_waste(sealed));
+        self.chunks[id as usize] = Some(sealed);
         self.tail.id = self.reserve();
     }
 
@@ -426,7 +432,7 @@ impl Arena {
 
     /// Replaces the chunks at `positions` by the open chunk.
     pub(crate) fn end_move(&mut self, positions: std::ops::Range<usize>) {
-        let moving = self.moving.take().expect("a move was begun");
+        let mut moving = self.moving.take().expect("a move was begun");
         let kept = (!moving.bytes.is_empty()).then_some(Sealed { id: moving.id, last: moving.last });
         for Sealed { id, .. } in self.order.splice(positions, kept) {
             let gone = self.chunks[id as usize].take().expect("a sealed chunk is there");
@@ -435,7 +441,7 @@ impl Arena {
         }
         if kept.is_some() {
             self.sealed_bytes += moving.bytes.len();
-            self.chunks[moving.id as usize] = Some(without_waste(moving.bytes));
+            self.chunks[moving.id as usize] = Some(without_waste(&mut moving.bytes));
         } else {
             self.free.push(moving.id);
         }
@@ -476,5 +482,31 @@ impl Arena {
     /// The IDs of all chunks, in the order of the history.
     pub(crate) fn chunk_names(&self) -> Vec<u32> {
         self.chunks().map(|(id, _)| id).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Records of any length are read back, and a half-empty tail is used again instead of being shrunk.
+    #[test]
+    fn long_records_leave_no_gaps() {
+        let (mut arena, mut written) = (Arena::new(), Vec::new());
+        let mut append = |arena: &mut Arena, length: usize| {
+            let (main, value) = (written.len() as i64 + 2, vec![written.len() as u8; length]);
+            let pair = KeyValue { key: b"k", value: &value, ..KeyValue::default() };
+            written.push((arena.append(Rev { main, sub: 0 }, false, &pair).0, value));
+            arena.tail.bytes.as_ptr()
+        };
+        let tails: Vec<*const u8> = (0..5).map(|_| append(&mut arena, 64 << 10)).collect();
+        assert_eq!(tails[2..], [tails[1]; 3]);
+        for length in [1, CHUNK_BYTES, 100, CHUNK_BYTES - 100, 1 << 20, 50_000, 50_000, 50_000] {
+            append(&mut arena, length);
+        }
+        assert_eq!(arena.tail.bytes.capacity(), CHUNK_BYTES);
+        for (at, value) in &written {
+            assert_eq!(arena.record(*at).pair().value, value);
+        }
     }
 }
