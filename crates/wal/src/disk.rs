@@ -101,6 +101,15 @@ pub trait DiskFile: Send + Sync {
     /// If not everything was written; a part may have been.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
+    /// As [`DiskFile::write_at`], for many bytes that are synced next and seldom read: the disk may start on them at
+    /// once, and they need not stay in the page cache.
+    ///
+    /// # Errors
+    /// As [`DiskFile::write_at`].
+    fn stream_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write_at(offset, bytes)
+    }
+
     /// Makes every byte written so far durable, and the length, if it grew.
     ///
     /// # Errors

@@ -37,6 +37,8 @@ use crate::snapshot_file::SnapshotFile;
 
 /// A buffer that one huge batch made larger than this is freed.
 const BUFFER_KEPT_BYTES_MAX: usize = 8 << 20;
+/// A batch of this size is not kept in the page cache, and a restart reads it from the disk.
+const STREAMED_BYTES_MIN: usize = 1 << 20;
 
 /// The options of the log.
 #[derive(Clone, Copy, Debug)]
@@ -289,7 +291,10 @@ impl Log {
         let active = self.active.as_mut().expect("a segment was just made");
         let records = Run { first: self.next, count: self.records };
         seal_batch(&mut self.buffer, Kind::Records, records, self.applied, active.salt, active.end);
-        let result = active.file.write_at(active.end, &self.buffer);
+        let result = match self.buffer.len() {
+            ..STREAMED_BYTES_MIN => active.file.write_at(active.end, &self.buffer),
+            _ => active.file.stream_at(active.end, &self.buffer),
+        };
         let number = active.header.number;
         self.end_if_failed("writing", number, result)?;
         let active = self.active.as_mut().expect("it was not ended");

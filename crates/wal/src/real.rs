@@ -13,6 +13,12 @@ use crate::retired::Retired;
 
 /// The lock file of a folder.
 const LOCK_NAME: &str = "lock";
+/// The largest size of a page of memory.
+#[cfg(target_os = "linux")]
+const LARGEST_PAGE_BYTES: u64 = 64 << 10;
+/// A streamed write goes to the disk in pieces of this size, so that the disk works while the next is copied.
+#[cfg(target_os = "linux")]
+const PIECE_BYTES: u64 = 512 << 10;
 
 /// A folder of the operating system. Only one process can open it at a time.
 #[derive(Debug)]
@@ -263,6 +269,26 @@ impl DiskFile for RealFile {
         self.0.write_all_at(bytes, offset)
     }
 
+    #[cfg(target_os = "linux")]
+    fn stream_at(&self, mut offset: u64, mut bytes: &[u8]) -> io::Result<()> {
+        use rustix::io::{Errno, ReadWriteFlags, pwritev2};
+        /// `RWF_DONTCACHE` (Linux 6.14): starts the write-back, and drops the pages after it.
+        const UNCACHED: ReadWriteFlags = ReadWriteFlags::from_bits_retain(0x80);
+        // The last page stays cached, because the next write continues in it.
+        let end = (offset + bytes.len() as u64) / LARGEST_PAGE_BYTES * LARGEST_PAGE_BYTES;
+        while offset < end {
+            let length = ((offset + 1).next_multiple_of(PIECE_BYTES).min(end) - offset) as usize;
+            match pwritev2(&self.0, &[io::IoSlice::new(&bytes[..length])], offset, UNCACHED) {
+                // The kernel or the file system does not offer it, and nothing was written.
+                Ok(0) | Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => break,
+                Ok(written) => (offset, bytes) = (offset + written as u64, &bytes[written..]),
+                Err(Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        self.write_at(offset, bytes)
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
     }
@@ -273,9 +299,9 @@ impl DiskFile for RealFile {
 
     fn settle(&self, from: u64) -> io::Result<()> {
         self.0.sync_data()?;
-        // The kernel keeps a page that is dropped only in part; the largest pages have 64 KiB.
+        // The kernel keeps a page that is dropped only in part.
         #[cfg(target_os = "linux")]
-        rustix::fs::fadvise(&self.0, from / (64 << 10) * (64 << 10), None, rustix::fs::Advice::DontNeed)?;
+        rustix::fs::fadvise(&self.0, from - from % LARGEST_PAGE_BYTES, None, rustix::fs::Advice::DontNeed)?;
         Ok(())
     }
 }

@@ -294,3 +294,23 @@ fn a_replaced_segment_is_freed_later() -> Result<(), Box<dyn std::error::Error>>
     assert_eq!(open(temporary.path())?.1.records, [&[7u8][..]]);
     Ok(())
 }
+
+/// A streamed write leaves the same file as a usual one, wherever it begins and ends among pages and pieces; also in
+/// shared memory, whose file system refuses uncached writes.
+#[test]
+fn streamed_writes_are_whole() {
+    let places = [tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")), tempfile::tempdir_in("/dev/shm")];
+    assert!(places[0].is_ok());
+    for place in places.into_iter().flatten() {
+        let file = RealDisk::open(place.path()).expect("a folder").create("file").expect("a new name");
+        let mut expected = Vec::new();
+        for length in [0, 1, 65_535, 1 << 20, 7, 1_500_001, 4096, 600_000] {
+            let bytes: Vec<u8> = (0..length).map(|at| (at % 251 + length % 5) as u8).collect();
+            file.stream_at(expected.len() as u64, &bytes)
+                .and_then(|()| file.sync_data())
+                .expect("there is room");
+            expected.extend(bytes);
+        }
+        assert!(fs::read(place.path().join("file")).expect("it was written") == expected);
+    }
+}
