@@ -8,6 +8,9 @@ use bytes::{Buf, Bytes, BytesMut};
 use crate::call::payload::PREFIX;
 use crate::status::{Code, Status};
 
+/// At most so many bytes are reserved for each byte of a message that has arrived: its announced length is not trusted.
+const RESERVED_PER_BYTE: usize = 8;
+
 /// A gRPC decoder; buffers at most one message and its prefix.
 pub(crate) struct Deframer {
     /// Older pieces of an incomplete message, copied together; the newest piece stays as it arrived.
@@ -32,13 +35,26 @@ impl Deframer {
         }
     }
 
+    /// As [`Deframer::push`], for a piece that must be copied: it is copied once, to its place in the message.
+    pub(crate) fn push_copy(&mut self, piece: &[u8]) {
+        self.push(Bytes::new());
+        let needed = self.held.len() + piece.len();
+        if needed > self.held.capacity() {
+            let whole = prefix_of(&self.held, piece).map_or(0, |(_, length)| PREFIX.saturating_add(length));
+            let mut larger = BytesMut::with_capacity(whole.clamp(needed, needed * RESERVED_PER_BYTE));
+            larger.extend_from_slice(&self.held);
+            self.held = larger;
+        }
+        self.held.extend_from_slice(piece);
+    }
+
     /// The next complete message.
     ///
     /// # Errors
     /// For a compressed or too long message. The rest of the stream cannot be decoded after it.
     pub(crate) fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        let Some(prefix) = self.peek_prefix() else { return Ok(None) };
-        match prefix[0] {
+        let Some((flag, length)) = prefix_of(&self.held, &self.piece) else { return Ok(None) };
+        match flag {
             0 => {}
             1 => {
                 return Err(Status::new(
@@ -46,14 +62,13 @@ impl Deframer {
                     "grpc: compressed messages are not supported by this server",
                 ));
             }
-            flag => {
+            _ => {
                 return Err(Status::new(
                     Code::Internal,
                     format!("grpc: message flag {flag} is neither 0 nor 1"),
                 ));
             }
         }
-        let length = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
         if length > self.message_max {
             let max = self.message_max;
             return Err(Status::new(
@@ -77,7 +92,9 @@ impl Deframer {
         let missing = whole - self.held.len().min(whole);
         self.held.reserve(missing);
         self.held.extend_from_slice(&self.piece.split_to(missing));
-        let mut message = std::mem::take(&mut self.held).freeze();
+        let after = BytesMut::from(&self.held[whole..]);
+        self.held.truncate(whole);
+        let mut message = std::mem::replace(&mut self.held, after).freeze();
         message.advance(PREFIX);
         Ok(Some(message))
     }
@@ -87,14 +104,17 @@ impl Deframer {
         self.held.len() + self.piece.len()
     }
 
-    fn peek_prefix(&self) -> Option<[u8; PREFIX]> {
-        let mut prefix = [0; PREFIX];
-        let mut bytes = self.held.iter().chain(self.piece.iter());
-        for place in &mut prefix {
-            *place = *bytes.next()?;
-        }
-        Some(prefix)
+    /// The memory for an incomplete message.
+    pub(crate) fn allocated(&self) -> usize {
+        self.held.capacity() + self.piece.len()
     }
+}
+
+/// The flag and the length of the message that begins with these bytes.
+fn prefix_of(first: &[u8], then: &[u8]) -> Option<(u8, usize)> {
+    let mut bytes = first.iter().chain(then).copied();
+    let mut next = || bytes.next();
+    Some((next()?, u32::from_be_bytes([next()?, next()?, next()?, next()?]) as usize))
 }
 
 #[cfg(test)]
@@ -113,11 +133,14 @@ mod tests {
     fn every_cut_gives_the_same_messages() {
         let messages: [&[u8]; 4] = [b"one", b"", b"three33", b"x"];
         let stream: Vec<u8> = messages.iter().flat_map(|message| framed(message)).collect();
-        for size in 1..=stream.len() {
+        for (size, copies) in (1..=stream.len()).flat_map(|size| [(size, false), (size, true)]) {
             let mut deframer = Deframer::new(100);
             let mut out = Vec::new();
             for piece in stream.chunks(size) {
-                deframer.push(Bytes::copy_from_slice(piece));
+                match copies {
+                    true => deframer.push_copy(piece),
+                    false => deframer.push(Bytes::copy_from_slice(piece)),
+                }
                 while let Some(message) = deframer.next().unwrap() {
                     out.push(message);
                 }
@@ -125,6 +148,23 @@ mod tests {
             assert_eq!(out, messages, "pieces of {size}");
             assert_eq!(deframer.unfinished(), 0);
         }
+    }
+
+    /// Memory follows the bytes that arrived, not the announced length, and a long message is moved a few times only.
+    #[test]
+    fn memory_follows_what_arrived() {
+        let stream = framed(&vec![7; 1 << 20]);
+        let (mut deframer, mut sizes) = (Deframer::new(1 << 20), Vec::new());
+        for piece in stream.chunks(100) {
+            assert_eq!(deframer.next().unwrap(), None);
+            deframer.push_copy(piece);
+            assert!(deframer.allocated() <= (deframer.unfinished() * RESERVED_PER_BYTE).min(stream.len()));
+            sizes.push(deframer.allocated());
+        }
+        sizes.dedup();
+        assert_eq!(sizes.len(), 5);
+        assert_eq!(deframer.next().unwrap().unwrap(), stream[PREFIX..]);
+        assert_eq!(deframer.allocated(), 0);
     }
 
     /// A too long or compressed message is refused by its prefix alone, with the reason.

@@ -277,20 +277,20 @@ impl Connection {
     }
 
     /// Processes received bytes; keeps an incomplete frame.
-    pub(super) fn take(&mut self, arrived: &[u8]) {
-        if self.rest.is_empty() {
-            let used = self.take_frames(arrived);
-            self.rest.extend_from_slice(&arrived[used..]);
-        } else {
+    pub(super) fn take(&mut self, mut arrived: &[u8]) {
+        // Only the frame that was cut is copied together: first its head, which has its length.
+        while !self.rest.is_empty() && !arrived.is_empty() && self.broken.is_none() {
             let mut held = std::mem::take(&mut self.rest);
-            held.extend_from_slice(arrived);
-            let used = self.take_frames(&held);
-            held.drain(..used);
-            if held.capacity() > 2 * READ_MAX || held.is_empty() {
-                held.shrink_to_fit();
+            let whole = HEAD + Head::read(&held).map_or(0, |head| head.length);
+            let (missing, after) = arrived.split_at(arrived.len().min(whole - held.len()));
+            held.extend_from_slice(missing);
+            arrived = after;
+            if self.take_frames(&held) == 0 {
+                self.rest = held;
             }
-            self.rest = held;
         }
+        let used = self.take_frames(arrived);
+        self.rest.extend_from_slice(&arrived[used..]);
     }
 
     /// The messages that the current jobs refer to; taken before the next read.
@@ -309,7 +309,8 @@ impl Connection {
                 break;
             }
             let Some(payload) = bytes.get(used + HEAD..used + HEAD + head.length) else { break };
-            if head.kind == kind::DATA && head.has(flag::END_STREAM) && self.messages.is_empty() {
+            let is_full = self.messages.capacity() - self.messages.len() < head.length;
+            if head.kind == kind::DATA && head.has(flag::END_STREAM) && is_full {
                 // Reserved once for all that arrived: a buffer that grows in steps is copied at each step.
                 self.messages.reserve(bytes.len() - used);
             }

@@ -33,6 +33,8 @@ mod reads;
 mod receiving;
 mod request;
 mod stream;
+#[cfg(test)]
+mod tests;
 mod upload;
 mod windows;
 

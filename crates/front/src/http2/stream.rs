@@ -119,13 +119,13 @@ impl Held {
     /// # Errors
     /// For an invalid message or an exhausted memory budget; the call fails at once.
     pub(super) fn push(&mut self, data: &[u8]) -> Result<(), Status> {
-        self.deframer.push(Bytes::copy_from_slice(data));
+        self.deframer.push_copy(data);
         while let Some(message) = self.deframer.next()? {
             if self.message.replace(message).is_some() {
                 return Err(grpc::several_messages());
             }
         }
-        self.share.set(self.deframer.unfinished() + self.message.as_ref().map_or(0, Bytes::len))
+        self.share.set(self.deframer.allocated() + self.message.as_ref().map_or(0, Bytes::len))
     }
 
     /// The message, after the client has closed its side.
