@@ -63,7 +63,11 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
                 let contender = &Contender { has_tls: *has_tls, ..options.contenders[*at].clone() };
                 let start = async |say: &mut dyn FnMut(&str)| {
                     say(&format!("round {round}: {} with {members} members", contender.name));
-                    Cluster::start(contender, *members, &options.folder).await
+                    // The memory of the cluster before this one is given back meanwhile, and not in a measurement.
+                    let given_back = tokio::time::sleep(memory::GIVING_BACK);
+                    let cluster = Cluster::start(contender, *members, &options.folder).await?;
+                    given_back.await;
+                    anyhow::Ok(cluster)
                 };
                 let mut cluster = start(&mut say).await?;
                 for row in group {
