@@ -16,8 +16,9 @@ use futures_util::future::{AbortHandle, AbortRegistration};
 use hashbrown::HashMap;
 use http::header;
 use synod_http2::frame::{self, HEAD, Head, flag, kind, reason, setting};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf};
 
+use super::buffer::Buffer;
 use super::output::{Output, put_greeting};
 use super::receiving::Receiving;
 use super::request::{Asked, Call, FIELDS_MAX, Heads, Reader};
@@ -196,12 +197,9 @@ impl Connection {
         })
     }
 
-    pub(super) fn poll_flush(
-        &mut self,
-        socket: &mut (impl AsyncWrite + Unpin),
-        context: &mut Context<'_>,
-    ) -> Poll<Result<(), Fault>> {
-        self.output.poll_flush(socket, context).map_err(Fault::Io)
+    /// The frames that wait for the socket.
+    pub(super) fn buffer(&mut self) -> &mut Buffer {
+        &mut self.output.buffer
     }
 
     /// The bytes buffered for the peer.

@@ -13,6 +13,7 @@
 //! | `reads` | reads of single keys, with a fence for all that arrive together |
 //! | `upload` | request bodies that are read piece by piece |
 //! | `output` | outbound frames, and header compression |
+//! | `buffer` | frames that wait for the socket, and writing them |
 //!
 //! *Unary gRPC calls*, most of the traffic, take the fast path. The message is copied out of the read buffer, the
 //! connection polls the service's future (a put has none: its outcome arrives through
@@ -26,6 +27,7 @@
 //! Priorities, which RFC 9113 deprecates, and server push are not implemented.
 
 mod answers;
+mod buffer;
 mod connection;
 pub(crate) mod fuzzing;
 mod output;
@@ -51,7 +53,6 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use http::Response;
 use http_body::{Body as HttpBody, Frame};
 use synod_api::Method;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 
 use self::connection::{Connection, Fault, Job};
@@ -63,11 +64,13 @@ use crate::body::Body;
 use crate::call::admission::Admitted;
 use crate::call::completions::{CompletedCall, ConnectionCall};
 use crate::call::payload::Payload;
+use crate::call::stream::poll_once;
 use crate::grpc;
 use crate::http::{Front, route};
 use crate::service::short::BegunRead;
 use crate::service::watch::LastMessage;
 use crate::status::{self, Status};
+use crate::tls::Stream;
 
 /// The interval at which a connection checks its timeouts.
 const TICK: Duration = Duration::from_secs(10);
@@ -95,7 +98,7 @@ type Routed = Abortable<Pin<Box<dyn Future<Output = (u32, Response<Body>)> + Sen
 /// Serves a connection that sent, or begins with, the HTTP/2 preface; `begun` holds the bytes already read.
 pub(crate) async fn serve<B: Backend>(
     front: &Arc<Front<B>>,
-    socket: impl AsyncRead + AsyncWrite + Unpin,
+    socket: impl Stream,
     certificate_name: Option<String>,
     begun: &[u8],
     mut stopping: watch::Receiver<bool>,
@@ -104,7 +107,6 @@ pub(crate) async fn serve<B: Backend>(
     let heads = if front.service.says_confirmations() { Heads::Various } else { Heads::Alike };
     let mut driver = Driver {
         front,
-        socket,
         connection: Connection::new(
             limits.streams_max,
             front.service.options().request_bytes_max + grpc::OVERHEAD,
@@ -125,14 +127,11 @@ pub(crate) async fn serve<B: Backend>(
         asked: false,
         tick: tokio::time::interval_at(tokio::time::Instant::now() + TICK, TICK),
     };
-    tokio::select! {
-        biased;
-        ended = poll_fn(|context| driver.poll(context)) => return ended,
-        _ = stopping.wait_for(|stop| *stop) => {}
-    }
+    let stopped = async { drop(stopping.wait_for(|stop| *stop).await) };
+    let Some(socket) = driver.run_until(socket, pin!(stopped)).await? else { return Ok(()) };
     driver.connection.retire();
     // Calls still in flight after this are cut off.
-    tokio::time::timeout(limits.drain, poll_fn(|context| driver.poll(context))).await.unwrap_or(Ok(()))
+    driver.run_until(socket, pin!(tokio::time::sleep(limits.drain))).await.map(drop)
 }
 
 /// Handles a call on the fast path.
@@ -161,10 +160,16 @@ async fn carry_out<B: Backend>(
     (stream, answer)
 }
 
-/// A connection, its socket and its pending futures.
-struct Driver<'a, S, B, C, F> {
+/// Why a connection is no longer polled.
+enum Pause {
+    Closed,
+    /// It needs its socket for a write in the background.
+    LongWrite,
+}
+
+/// A connection and its pending futures.
+struct Driver<'a, B, C, F> {
     front: &'a Arc<Front<B>>,
-    socket: S,
     connection: Connection,
     calls: FuturesUnordered<F>,
     call: C,
@@ -180,15 +185,37 @@ struct Driver<'a, S, B, C, F> {
     tick: tokio::time::Interval,
 }
 
-impl<'a, S, B, C, F> Driver<'a, S, B, C, F>
+impl<'a, B, C, F> Driver<'a, B, C, F>
 where
-    S: AsyncRead + AsyncWrite + Unpin,
     B: Backend,
     C: Fn(u32, Call, Option<Admitted<'a>>, Bytes) -> F,
     F: Future<Output = Answer>,
 {
-    /// Runs until everything is pending or the connection has closed.
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Fault>> {
+    /// Serves the connection until `end`; returns the socket, unless the connection has closed before.
+    async fn run_until<S: Stream>(
+        &mut self,
+        mut socket: S,
+        mut end: Pin<&mut impl Future<Output = ()>>,
+    ) -> Result<Option<S>, Fault> {
+        loop {
+            let pause = tokio::select! {
+                biased;
+                pause = poll_fn(|context| self.poll(&mut socket, context)) => pause?,
+                () = &mut end => return Ok(Some(socket)),
+            };
+            match pause {
+                Pause::Closed => return Ok(None),
+                Pause::LongWrite => socket = self.connection.buffer().write_in_background(socket).await?,
+            }
+            // A connection that always has a long write is never pending above.
+            if poll_once(&mut end).await.is_some() {
+                return Ok(Some(socket));
+            }
+        }
+    }
+
+    /// Runs until everything is pending, or there is a reason to pause.
+    fn poll(&mut self, socket: &mut impl Stream, context: &mut Context<'_>) -> Poll<Result<Pause, Fault>> {
         if self.tick.poll_tick(context).is_ready() {
             self.connection.tick()?;
             self.connection.completions.shrink();
@@ -198,20 +225,19 @@ where
         }
         let mut begun = 0;
         for _ in 0..ROUNDS_MAX {
-            let arrived = self.connection.poll_read(&mut self.socket, context)?;
+            let arrived = self.connection.poll_read(socket, context)?;
             begun += self.begin_jobs();
             let (answered, late) = self.poll_answers(context);
             self.connection.give_back_windows();
             self.carry_events(context);
             self.pump();
-            if self.connection.is_finished() && self.running() == 0 {
-                ready!(self.connection.poll_flush(&mut self.socket, context))?;
-                return Poll::Ready(self.connection.outcome());
+            if self.connection.buffer().is_long() {
+                return Poll::Ready(Ok(Pause::LongWrite));
             }
             // While the peer does not read, this is pending; other events still wake the task.
-            let flushed = self.connection.poll_flush(&mut self.socket, context);
-            if let Poll::Ready(failed @ Err(_)) = flushed {
-                return Poll::Ready(failed);
+            let flushed = self.connection.buffer().poll_flush(socket, context)?;
+            if self.connection.is_finished() && self.running() == 0 {
+                return flushed.map(|()| self.connection.outcome().map(|()| Pause::Closed));
             }
             if late || begun >= BEGUN_MAX || (flushed.is_ready() && !self.connection.ready.is_empty()) {
                 break;
@@ -371,7 +397,7 @@ where
 }
 
 /// Later outcomes are dropped.
-impl<S, B, C, F> Drop for Driver<'_, S, B, C, F> {
+impl<B, C, F> Drop for Driver<'_, B, C, F> {
     fn drop(&mut self) {
         self.connection.completions.close();
     }

@@ -4,28 +4,25 @@
 //! then on its headers take two bytes and its trailers one. A peer with a smaller table than the default gets literals.
 
 use std::collections::VecDeque;
-use std::io::{self, IoSlice};
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use http::HeaderMap;
 use synod_http2::frame::{self, PAYLOAD_MAX, WINDOW, WINDOW_MAX, flag, kind, put_head};
 use synod_http2::hpack::{self, TABLE_SIZE, place, put_indexed, put_literal, put_remembered};
-use tokio::io::AsyncWrite;
 
+use super::buffer::Buffer;
 use super::stream::{Piece, Stream};
 use crate::body::percent_encoded;
 use crate::status::Status;
 
 /// Buffered output above which the connection neither reads requests nor polls bodies.
-pub(super) const WAITING_MAX: usize = 256 * 1024;
-/// The same while the memory budget for responses is tight.
+const WAITING_MAX: usize = 256 * 1024;
+/// Buffered output with long data, while the socket takes everything: the longest value leaves in one write.
+const LONG_WAITING_MAX: usize = 2 << 20;
+/// Buffered output while the memory budget for responses is tight.
 const WAITING_TIGHT: usize = 16 * 1024;
 /// Data from this length on is written from where it lies, not copied into the buffer.
 const LONG_BYTES: usize = 8 * 1024;
-/// The number of parts in one write: the most that fit into [`WAITING_MAX`].
-const PARTS_MAX: usize = 2 * WAITING_MAX / LONG_BYTES + 1;
 /// An idle connection frees a buffer larger than this.
 const IDLE_CAPACITY: usize = 16 * 1024;
 
@@ -36,10 +33,7 @@ const GRPC_MESSAGE: &[u8] = b"grpc-message";
 
 /// The sending half of a connection.
 pub(super) struct Output {
-    /// What is written before `bytes`: long data, each after the frames before it.
-    parts: VecDeque<Bytes>,
-    parts_bytes: usize,
-    bytes: BytesMut,
+    pub(super) buffer: Buffer,
     /// The connection's send window.
     window: i64,
     /// The largest frame that the peer accepts, with a limit of our own.
@@ -51,8 +45,8 @@ pub(super) struct Output {
     turns: VecDeque<u32>,
     /// Bytes of response data queued in all streams.
     pending: usize,
-    /// The current limit for buffered output.
-    waiting_max: usize,
+    /// Whether the memory budget for responses is tight.
+    is_tight: bool,
 }
 
 /// The peer's HPACK table, as far as we filled it.
@@ -87,32 +81,25 @@ pub(super) enum Turn {
 impl Output {
     pub(super) fn new() -> Output {
         Output {
-            parts: VecDeque::new(),
-            parts_bytes: 0,
-            bytes: BytesMut::new(),
+            buffer: Buffer::default(),
             window: WINDOW,
             frame_max: PAYLOAD_MAX,
             stream_window: WINDOW,
             table: Table::Empty,
             turns: VecDeque::new(),
             pending: 0,
-            waiting_max: WAITING_MAX,
+            is_tight: false,
         }
     }
 
     /// The bytes queued and buffered for the peer.
     pub(super) fn held(&self) -> usize {
-        self.buffered() + self.pending
-    }
-
-    /// The bytes of complete frames that wait for the socket.
-    fn buffered(&self) -> usize {
-        self.parts_bytes + self.bytes.len()
+        self.buffer.len() + self.pending
     }
 
     /// Adapts the buffer limit to whether the memory budget is tight.
     pub(super) fn be_tight(&mut self, tight: bool) {
-        self.waiting_max = if tight { WAITING_TIGHT } else { WAITING_MAX };
+        self.is_tight = tight;
     }
 
     /// Queues a piece of a response.
@@ -131,18 +118,23 @@ impl Output {
 
     /// The buffer, for control frames.
     pub(super) fn control(&mut self) -> &mut BytesMut {
-        &mut self.bytes
+        &mut self.buffer.bytes
     }
 
     /// Whether the buffer is full, so that no further work should be accepted.
     pub(super) fn is_full(&self) -> bool {
-        self.buffered() >= self.waiting_max
+        let max = match () {
+            () if self.is_tight => WAITING_TIGHT,
+            () if self.buffer.is_stuck() => WAITING_MAX,
+            () => LONG_WAITING_MAX,
+        };
+        self.buffer.len() >= max || self.buffer.bytes.len() >= WAITING_MAX
     }
 
     /// Frees memory that an idle connection does not need.
     pub(super) fn shrink(&mut self) {
-        if self.buffered() == 0 && self.bytes.capacity() > IDLE_CAPACITY {
-            self.bytes = BytesMut::new();
+        if self.buffer.len() == 0 && self.buffer.bytes.capacity() > IDLE_CAPACITY {
+            self.buffer.bytes = BytesMut::new();
         }
     }
 
@@ -294,18 +286,17 @@ impl Output {
 
     fn put_data(&mut self, id: u32, payload: &[u8], is_last: bool) {
         self.put_data_head(id, payload.len(), is_last);
-        self.bytes.put_slice(payload);
+        self.buffer.bytes.put_slice(payload);
     }
 
     fn put_long_data(&mut self, id: u32, payload: Bytes, is_last: bool) {
         self.put_data_head(id, payload.len(), is_last);
-        self.parts_bytes += self.bytes.len() + payload.len();
-        self.parts.extend([self.bytes.split().freeze(), payload]);
+        self.buffer.push_long(payload);
     }
 
     fn put_data_head(&mut self, id: u32, length: usize, is_last: bool) {
         let flags = if is_last { flag::END_STREAM } else { 0 };
-        put_head(&mut self.bytes, length, kind::DATA, flags, id);
+        put_head(&mut self.buffer.bytes, length, kind::DATA, flags, id);
         self.window -= length as i64;
     }
 
@@ -358,70 +349,29 @@ impl Output {
     /// Writes a header block, split into CONTINUATION frames if necessary. `write` fills it and returns the new state
     /// of the peer's table.
     fn put_block(&mut self, id: u32, flags: u8, write: impl FnOnce(Table, &mut BytesMut) -> Table) {
-        let start = self.bytes.len();
-        put_head(&mut self.bytes, 0, kind::HEADERS, flags | flag::END_HEADERS, id);
-        let block = self.bytes.len();
+        let start = self.buffer.bytes.len();
+        put_head(&mut self.buffer.bytes, 0, kind::HEADERS, flags | flag::END_HEADERS, id);
+        let block = self.buffer.bytes.len();
         if self.table == Table::ToBeEmptied {
-            hpack::put_table_emptied(&mut self.bytes);
+            hpack::put_table_emptied(&mut self.buffer.bytes);
             self.table = Table::Unused;
         }
-        self.table = write(self.table, &mut self.bytes);
-        let length = self.bytes.len() - block;
+        self.table = write(self.table, &mut self.buffer.bytes);
+        let length = self.buffer.bytes.len() - block;
         if length <= self.frame_max {
-            self.bytes[start..start + 3].copy_from_slice(&(length as u32).to_be_bytes()[1..]);
+            self.buffer.bytes[start..start + 3].copy_from_slice(&(length as u32).to_be_bytes()[1..]);
             return;
         }
-        let whole = self.bytes.split_off(block);
-        self.bytes.truncate(start);
+        let whole = self.buffer.bytes.split_off(block);
+        self.buffer.bytes.truncate(start);
         let mut parts = whole.chunks(self.frame_max).peekable();
         let (mut kind, mut flags) = (kind::HEADERS, flags);
         while let Some(part) = parts.next() {
             let end = if parts.peek().is_none() { flag::END_HEADERS } else { 0 };
-            put_head(&mut self.bytes, part.len(), kind, flags | end, id);
-            self.bytes.put_slice(part);
+            put_head(&mut self.buffer.bytes, part.len(), kind, flags | end, id);
+            self.buffer.bytes.put_slice(part);
             (kind, flags) = (kind::CONTINUATION, 0);
         }
-    }
-
-    /// Removes bytes from the front of what waits.
-    fn remove_written(&mut self, mut written: usize) -> io::Result<()> {
-        if written == 0 {
-            return Err(io::ErrorKind::WriteZero.into());
-        }
-        while written > 0
-            && let Some(part) = self.parts.front_mut()
-        {
-            let now = written.min(part.len());
-            part.advance(now);
-            if part.is_empty() {
-                self.parts.pop_front();
-            }
-            self.parts_bytes -= now;
-            written -= now;
-        }
-        self.bytes.advance(written);
-        Ok(())
-    }
-
-    /// Ready once everything is written.
-    pub(super) fn poll_flush(
-        &mut self,
-        socket: &mut (impl AsyncWrite + Unpin),
-        context: &mut Context<'_>,
-    ) -> Poll<io::Result<()>> {
-        while !self.parts.is_empty() {
-            let mut parts = [IoSlice::new(&[]); PARTS_MAX];
-            let all = self.parts.iter().map(|part| &part[..]).chain([&self.bytes[..]]);
-            let count = parts.iter_mut().zip(all).map(|(place, part)| *place = IoSlice::new(part)).count();
-            let written = ready!(Pin::new(&mut *socket).poll_write_vectored(context, &parts[..count]))?;
-            self.remove_written(written)?;
-        }
-        while !self.bytes.is_empty() {
-            let written = ready!(Pin::new(&mut *socket).poll_write(context, &self.bytes))?;
-            self.remove_written(written)?;
-        }
-        // TLS may hold something still; for a socket this is nothing.
-        Pin::new(socket).poll_flush(context)
     }
 }
 
@@ -450,6 +400,7 @@ pub(super) fn put_greeting(out: &mut BytesMut, settings: &[(u16, u32)], window: 
 mod tests {
     use super::*;
     use crate::http2::stream::Request;
+    use bytes::Buf;
     use synod_http2::frame::Head;
     use synod_http2::hpack::Decoder;
     use tokio::io::AsyncReadExt;
@@ -461,9 +412,9 @@ mod tests {
     /// The written frames as a client decodes them: type, flags, payload or fields.
     fn read(output: &mut Output, decoder: &mut Decoder) -> Vec<(u8, u8, String)> {
         let mut frames = Vec::new();
-        while let Some(head) = Head::read(&output.bytes) {
-            output.bytes.advance(frame::HEAD);
-            let payload = output.bytes.split_to(head.length);
+        while let Some(head) = Head::read(&output.buffer.bytes) {
+            output.buffer.bytes.advance(frame::HEAD);
+            let payload = output.buffer.bytes.split_to(head.length);
             let text = if head.kind == kind::HEADERS {
                 let mut fields = Vec::new();
                 decoder.decode(&payload, 1 << 16, &mut fields).unwrap();
@@ -494,7 +445,7 @@ mod tests {
                 output.set_table(0);
             }
             assert!(output.put_unary(1, &stream(WINDOW), b"hello"));
-            sizes.push(output.bytes.len());
+            sizes.push(output.buffer.bytes.len());
             assert_eq!(read(&mut output, &mut decoder), expected, "round {round}");
         }
         assert!(sizes[1] < sizes[0] && sizes[1] == sizes[2] && sizes[3] > sizes[2], "{sizes:?}");
@@ -552,7 +503,7 @@ mod tests {
         assert!(!output.put_message(1, &mut stream, b"ghijkl"), "the connection's window");
         output.push(&mut stream, Piece::Data { bytes: Bytes::from_static(b"gh"), is_last: false });
         assert!(!output.put_message(1, &mut stream, b"i"), "something waits before it");
-        assert!(output.bytes.is_empty());
+        assert!(output.buffer.bytes.is_empty());
     }
 
     /// Long data keeps its place among other frames, however little the socket takes at once.
@@ -569,7 +520,7 @@ mod tests {
 
         let (mut near, mut far) = tokio::io::duplex(1000);
         let writing = async {
-            std::future::poll_fn(|context| output.poll_flush(&mut near, context)).await.unwrap();
+            std::future::poll_fn(|context| output.buffer.poll_flush(&mut near, context)).await.unwrap();
             drop(near);
         };
         let mut written = Vec::new();
@@ -592,9 +543,9 @@ mod tests {
         let mut fields = HeaderMap::new();
         fields.insert("x", "y".repeat(PAYLOAD_MAX + 10).parse().unwrap());
         output.put_fields(1, Some(404), &fields, true);
-        let first = Head::read(&output.bytes).unwrap();
+        let first = Head::read(&output.buffer.bytes).unwrap();
         assert_eq!((first.kind, first.flags, first.length), (kind::HEADERS, flag::END_STREAM, PAYLOAD_MAX));
-        let second = Head::read(&output.bytes[frame::HEAD + PAYLOAD_MAX..]).unwrap();
+        let second = Head::read(&output.buffer.bytes[frame::HEAD + PAYLOAD_MAX..]).unwrap();
         assert_eq!((second.kind, second.flags), (kind::CONTINUATION, flag::END_HEADERS));
     }
 }

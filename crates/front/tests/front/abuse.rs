@@ -197,6 +197,42 @@ async fn graceful_shutdown() {
     assert!(TcpStream::connect(address).await.is_err());
 }
 
+/// Long values, which are written in the background, arrive whole; so do those that a shutdown finds under way.
+#[tokio::test]
+async fn long_values_arrive_whole() {
+    let (served, grpc) = Grpc::start().await;
+    let read_again_and_again = async |number: u8| {
+        let key = Bytes::from(vec![b'k', number]);
+        let value: Bytes = (0..1_500_000u32).map(|at| (at % 251) as u8 ^ number).collect();
+        let put = pb::PutRequest { key: key.clone(), value: value.clone(), ..Default::default() };
+        let _: pb::PutResponse = grpc.call(Method::Put, &put).await.one();
+        let range = pb::RangeRequest { key, serializable: true, ..Default::default() };
+        for _ in 0..5 {
+            let found: pb::RangeResponse = grpc.call(Method::Range, &range).await.one();
+            assert!(found.kvs[0].value == value);
+        }
+    };
+    futures_util::future::join_all((0..4).map(read_again_and_again)).await;
+
+    let range =
+        pb::RangeRequest { key: Bytes::from_static(b"k\0"), serializable: true, ..Default::default() };
+    let mut calls = Vec::new();
+    for _ in 0..8 {
+        let mut call = grpc.open(Method::Range.path(), &[]).await;
+        call.say(&range);
+        call.send.send_data(Bytes::new(), true).unwrap();
+        calls.push(call);
+    }
+    // The others have reached the server when this one is answered.
+    let _: pb::PutResponse = grpc.call(Method::Put, &put("small", "value")).await.one();
+    served.stop();
+    for call in calls {
+        assert_eq!(call.end().await.one::<pb::RangeResponse>().kvs[0].value.len(), 1_500_000);
+    }
+    drop(grpc);
+    soon(served.listening).await.unwrap();
+}
+
 /// A client that makes many requests at once, with large windows, and reads late gets all responses without delay.
 #[tokio::test]
 async fn late_readers_get_everything() {

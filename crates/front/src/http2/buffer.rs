@@ -1,0 +1,170 @@
+//! Frames that wait for the socket, and writing them.
+//!
+//! A write of a megabyte takes the kernel over half a millisecond, and TLS longer. So long writes happen on a
+//! background thread, and the event loop serves other clients meanwhile.
+
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker, ready};
+
+use bytes::{Buf, Bytes, BytesMut};
+use tokio::io::AsyncWrite;
+
+use crate::background;
+
+/// From this length on, a write is worth waking another thread.
+const LONG_WRITE_BYTES: usize = 512 * 1024;
+/// The number of parts in one write: two megabytes in frames of the usual size, each with its head.
+const PARTS_MAX: usize = 257;
+
+/// Complete frames, in the order in which they are sent.
+#[derive(Default)]
+pub(super) struct Buffer {
+    /// What is written before `bytes`: long data, each after the frames before it.
+    parts: VecDeque<Bytes>,
+    parts_bytes: usize,
+    /// The last frames, to which more are appended.
+    pub(super) bytes: BytesMut,
+    is_stuck: bool,
+}
+
+impl Buffer {
+    /// The bytes that wait.
+    pub(super) fn len(&self) -> usize {
+        self.parts_bytes + self.bytes.len()
+    }
+
+    /// Appends data without copying it.
+    pub(super) fn push_long(&mut self, data: Bytes) {
+        self.parts_bytes += self.bytes.len() + data.len();
+        self.parts.extend([self.bytes.split().freeze(), data]);
+    }
+
+    /// Whether the socket did not take everything at the last attempt.
+    pub(super) fn is_stuck(&self) -> bool {
+        self.is_stuck
+    }
+
+    /// Whether the next write should be [`Buffer::write_in_background`]. A full socket takes little at a time.
+    pub(super) fn is_long(&self) -> bool {
+        !self.is_stuck && self.len() >= LONG_WRITE_BYTES
+    }
+
+    /// Writes what the socket takes without waiting, on a background thread; returns the socket.
+    pub(super) async fn write_in_background<S: AsyncWrite + Unpin + Send + 'static>(
+        &mut self,
+        mut socket: S,
+    ) -> io::Result<S> {
+        let mut buffer = std::mem::take(self);
+        let writing = background::run_short(move || {
+            // Nobody waits here: the connection flushes the rest with its own waker.
+            let _ = buffer.poll_flush(&mut socket, &mut Context::from_waker(Waker::noop()))?;
+            io::Result::Ok((buffer, socket))
+        });
+        // Other tasks get their turn even if the write is over at once.
+        tokio::task::yield_now().await;
+        (*self, socket) = writing.await.map_err(io::Error::other)??;
+        Ok(socket)
+    }
+
+    /// Ready once everything is written.
+    pub(super) fn poll_flush(
+        &mut self,
+        socket: &mut (impl AsyncWrite + Unpin),
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        let flushed = self.poll_write(socket, context);
+        self.is_stuck = flushed.is_pending();
+        flushed
+    }
+
+    fn poll_write(
+        &mut self,
+        socket: &mut (impl AsyncWrite + Unpin),
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        while !self.parts.is_empty() {
+            let mut parts = [IoSlice::new(&[]); PARTS_MAX];
+            let all = self.parts.iter().map(|part| &part[..]).chain([&self.bytes[..]]);
+            let count = parts.iter_mut().zip(all).map(|(place, part)| *place = IoSlice::new(part)).count();
+            let written = ready!(Pin::new(&mut *socket).poll_write_vectored(context, &parts[..count]))?;
+            self.remove_written(written)?;
+        }
+        while !self.bytes.is_empty() {
+            let written = ready!(Pin::new(&mut *socket).poll_write(context, &self.bytes))?;
+            self.remove_written(written)?;
+        }
+        // TLS may hold something still; for a socket this is nothing.
+        Pin::new(socket).poll_flush(context)
+    }
+
+    /// Removes bytes from the front of what waits.
+    fn remove_written(&mut self, mut written: usize) -> io::Result<()> {
+        if written == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+        while written > 0
+            && let Some(part) = self.parts.front_mut()
+        {
+            let now = written.min(part.len());
+            part.advance(now);
+            if part.is_empty() {
+                self.parts.pop_front();
+            }
+            self.parts_bytes -= now;
+            written -= now;
+        }
+        self.bytes.advance(written);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+
+    /// A buffer with a long write, and its bytes.
+    fn long() -> (Buffer, Vec<u8>) {
+        let (mut buffer, mut all) = (Buffer::default(), Vec::new());
+        for number in 0..=PARTS_MAX {
+            assert_eq!(buffer.is_long(), all.len() >= LONG_WRITE_BYTES);
+            let (data, between) = (vec![number as u8; 8192], number.to_be_bytes());
+            all.extend(data.iter().chain(&between));
+            buffer.push_long(data.into());
+            buffer.bytes.extend_from_slice(&between);
+        }
+        (buffer, all)
+    }
+
+    /// What the socket does not take in the background follows in order, and is not handed over again.
+    #[tokio::test]
+    async fn a_long_write_goes_on_where_the_socket_was_full() {
+        for room in [1000, 1 << 20, 4 << 20] {
+            let (mut buffer, all) = long();
+            let (near, mut far) = tokio::io::duplex(room);
+            let mut near = buffer.write_in_background(near).await.unwrap();
+            assert_eq!(buffer.len(), all.len().saturating_sub(room));
+            assert_eq!((buffer.is_stuck(), buffer.is_long()), (room < all.len(), false));
+            let writing = async {
+                poll_fn(|context| buffer.poll_flush(&mut near, context)).await.unwrap();
+                drop(near);
+            };
+            let mut written = Vec::new();
+            tokio::join!(writing, far.read_to_end(&mut written)).1.unwrap();
+            assert!(written == all && !buffer.is_stuck());
+        }
+    }
+
+    /// The connection learns that its peer is gone.
+    #[tokio::test]
+    async fn a_long_write_can_fail() {
+        let (near, _) = tokio::io::duplex(1000);
+        let failed = long().0.write_in_background(near).await.unwrap_err();
+        assert_eq!(failed.kind(), io::ErrorKind::BrokenPipe);
+    }
+}
