@@ -85,8 +85,9 @@ fn who_has_a_certificate_is_served() {
     let server = ours.sign(folder.path(), "server");
     let (alice, stranger) = (ours.sign(folder.path(), "alice"), others.sign(folder.path(), "stranger"));
     let members = start(folder.path(), 3, &ours, &server);
-    let put = || synod(&members[0].endpoint, &ours.file, Some(&alice), &["put", "a", "b"]);
-    until("a put over TLS", || put().0);
+    for member in &members {
+        until("a put over TLS", || synod(&member.endpoint, &ours.file, Some(&alice), &["put", "a", "b"]).0);
+    }
     let (read, text) = synod(&members[2].endpoint, &ours.file, Some(&alice), &["get", "a"]);
     assert!(read && text == "a\nb\n", "{text}");
 
@@ -153,6 +154,22 @@ fn certificates_are_replaced_while_clients_write() {
     assert!(output.status.success(), "{report} {log}");
     let first = if report.is_array() { &report[0] } else { &report };
     assert_eq!((&first["failed"], first["succeeded"] == 0), (&serde_json::json!(0), false), "{report}");
+}
+
+/// Long responses are encrypted on other threads, between short ones that are not.
+#[test]
+fn long_values_are_read() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let ours = Authority::new(folder.path(), "ours");
+    let (server, alice) = (ours.sign(folder.path(), "server"), ours.sign(folder.path(), "alice"));
+    let members = start(folder.path(), 1, &ours, &server);
+    let run = |words: &[&str]| synod(&members[0].endpoint, &ours.file, Some(&alice), words);
+    until("a put over TLS", || run(&["put", "a", "b"]).0);
+    let load = "bench load get --fill --keys=10 --value-bytes=16..1500000 --connections=3 --streams=2 --seconds=1 --json";
+    let (went_well, text) = run(&load.split(' ').collect::<Vec<_>>());
+    let report = serde_json::Deserializer::from_str(&text).into_iter::<serde_json::Value>().next();
+    let report = report.and_then(Result::ok).unwrap_or_default();
+    assert!(went_well && report["failed"] == 0 && report["succeeded"].as_u64() > Some(0), "{text}");
 }
 
 /// One port with an address of each scheme serves plain text and TLS.
