@@ -253,7 +253,7 @@ fn a_load_leaves_a_history() {
     assert!(!status.success() && said.contains("a history of txn"), "{said}");
 }
 
-/// Two programs get the same loads, with TLS, and a row for each figure.
+/// Two programs get the same loads in turn, with TLS, and a row for each figure.
 #[test]
 fn an_older_program_is_compared_row_by_row() {
     let folder = tempfile::tempdir().expect("a place for files");
@@ -266,6 +266,9 @@ fn an_older_program_is_compared_row_by_row() {
     let outcome: serde_json::Value =
         serde_json::from_str(&std::fs::read_to_string(&file).expect("it was written")).expect("JSON");
     assert_eq!(outcome["failures"], serde_json::json!([]));
+    let turns = said.lines().filter(|line| line.starts_with("round 1: "));
+    let turns: Vec<bool> = turns.map(|line| line.contains("other: ")).collect();
+    assert_eq!(turns, [true, false, true, false], "{said}");
     let rows = outcome["rows"].as_array().expect("rows");
     assert_eq!(rows.len(), 2 * 5, "{outcome}");
     for row in rows {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use rustix::process::{Pid, Signal, kill_process};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_tls::client::ClientFiles;
@@ -239,6 +240,27 @@ impl Cluster {
     /// Kills all members with SIGKILL.
     pub fn kill_all(&mut self) {
         self.members.iter_mut().for_each(Member::kill);
+    }
+
+    /// Stops all members with SIGSTOP, so that they take nothing from a cluster that is measured.
+    pub(crate) fn pause(&self) -> Result<()> {
+        self.signal(Signal::STOP)?;
+        // Their writes must not go on either.
+        rustix::fs::sync();
+        Ok(())
+    }
+
+    /// Lets paused members go on, and waits until all serve; they may elect another leader.
+    pub(crate) async fn resume(&self) -> Result<()> {
+        self.signal(Signal::CONT)?;
+        self.wait_until_served().await
+    }
+
+    fn signal(&self, signal: Signal) -> Result<()> {
+        let mut children = self.members.iter().filter_map(|member| member.child.as_ref());
+        children
+            .try_for_each(|child| kill_process(Pid::from_child(child), signal))
+            .context("cannot signal a member")
     }
 
     /// The client endpoints of the members.

@@ -1,11 +1,11 @@
 //! Compares Synod with etcd: the same load, the same experiments, alternating for several rounds.
 //!
-//! Each round starts a new cluster for each server in turn and runs all experiments on it, so that other activity of
-//! the machine affects all of them. Ratios are relative to the best etcd result of each row. Rows in which Synod is
-//! worse are included.
+//! Each round starts a new cluster for each server. The servers take turns in every row, because a shared machine's
+//! speed changes within minutes; the clusters of the others are paused meanwhile. Ratios are relative to the best etcd
+//! result of each row. Rows in which Synod is worse are included.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -55,49 +55,45 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
     let mut groups: Vec<_> = by_cluster.into_iter().collect();
     groups.sort_by_key(|((has_tls, members), _)| (*has_tls, *members != 3, *members));
     for round in 1..=options.rounds {
-        // etcd first, because the load of the half-rate experiment depends on its throughput.
+        // The load of the half-rate experiment depends on it.
         let mut best_etcd_put = 0f64;
-        let order: Vec<usize> = (0..options.contenders.len()).rev().collect();
-        for ((has_tls, members), group) in &groups {
-            for at in &order {
-                let contender = &Contender { has_tls: *has_tls, ..options.contenders[*at].clone() };
-                let start = async |say: &mut dyn FnMut(&str)| {
-                    say(&format!("round {round}: {} with {members} members", contender.name));
-                    // The memory of the cluster before this one is given back meanwhile, and not in a measurement.
-                    let given_back = tokio::time::sleep(memory::GIVING_BACK);
-                    let cluster = Cluster::start(contender, *members, &options.folder).await?;
-                    given_back.await;
-                    anyhow::Ok(cluster)
-                };
-                let mut cluster = start(&mut say).await?;
-                for row in group {
-                    if matches!(row.experiment, Experiment::Keys(_)) {
-                        // Its memory must not count for the next cluster.
-                        drop(cluster);
-                        cluster = start(&mut say).await?;
-                    }
-                    say(&format!("round {round}: {}: {}", contender.name, row.name));
-                    if options.warms_memory {
-                        memory::warm();
-                    }
-                    let figures = experiment(&mut cluster, row, options.measure, best_etcd_put).await;
-                    match figures {
+        for (_, group) in &groups {
+            let mut clusters: Vec<Option<Cluster>> = options.contenders.iter().map(|_| None).collect();
+            for row in group {
+                for at in turns(clusters.len(), round) {
+                    let name = &options.contenders[at].name;
+                    say(&format!("round {round}: {name}: {}", row.name));
+                    // A row that measures memory needs an empty store.
+                    let kept = clusters[at].take().filter(|_| !matches!(row.experiment, Experiment::Keys(_)));
+                    let mut cluster = match kept {
+                        Some(cluster) => cluster,
+                        None => start(&options.contenders[at], row, &options.folder).await?,
+                    };
+                    let figures = async {
+                        cluster.resume().await?;
+                        if options.warms_memory {
+                            memory::warm();
+                        }
+                        experiment(&mut cluster, row, options.measure, best_etcd_put).await
+                    };
+                    match figures.await {
                         Ok(figures) => {
-                            if contender.name.starts_with("etcd") && row.name == "put" {
+                            if name.starts_with("etcd") && row.name == "put" {
                                 best_etcd_put = figures[0].value.max(best_etcd_put);
                             }
                             for figure in &figures {
                                 say(&format!("    {} {:.2} {}", figure.name, figure.value, figure.unit));
                             }
-                            results.note(&row.name, *at, figures);
+                            results.note(&row.name, at, figures);
+                            cluster.pause()?;
+                            clusters[at] = Some(cluster);
                         }
                         Err(error) => {
-                            let failure =
-                                format!("round {round}: {}: {}: {error:#}", contender.name, row.name);
+                            let failure = format!("round {round}: {name}: {}: {error:#}", row.name);
                             say(&failure);
                             results.failed(failure);
                             drop(cluster);
-                            cluster = start(&mut say).await?;
+                            tokio::time::sleep(memory::GIVING_BACK).await;
                         }
                     }
                 }
@@ -105,4 +101,19 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
         }
     }
     Ok(results)
+}
+
+/// The order of the servers in a round: a different one goes first each time.
+fn turns(servers: usize, round: usize) -> impl Iterator<Item = usize> {
+    (0..servers).map(move |turn| (turn + round) % servers)
+}
+
+/// A new cluster of the kind that a row needs.
+async fn start(contender: &Contender, row: &Row, folder: &Path) -> Result<Cluster> {
+    // The memory of the cluster before this one is given back meanwhile, and not in a measurement.
+    let given_back = tokio::time::sleep(memory::GIVING_BACK);
+    let contender = Contender { has_tls: row.has_tls, ..contender.clone() };
+    let cluster = Cluster::start(&contender, row.members, folder).await?;
+    given_back.await;
+    Ok(cluster)
 }
