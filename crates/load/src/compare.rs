@@ -15,7 +15,7 @@ use crate::experiments::experiment;
 use crate::memory;
 use crate::results::Results;
 pub use crate::rows::names;
-use crate::rows::{Experiment, Row, rows};
+use crate::rows::{Row, rows};
 
 /// The servers to compare, and the duration.
 pub struct Options {
@@ -63,8 +63,7 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
                 for at in turns(clusters.len(), round) {
                     let name = &options.contenders[at].name;
                     say(&format!("round {round}: {name}: {}", row.name));
-                    // A row that measures memory needs an empty store.
-                    let kept = clusters[at].take().filter(|_| !matches!(row.experiment, Experiment::Keys(_)));
+                    let kept = clusters[at].take().filter(|_| !row.needs_new_cluster());
                     let mut cluster = match kept {
                         Some(cluster) => cluster,
                         None => start(&options.contenders[at], row, &options.folder).await?,

@@ -30,6 +30,16 @@ pub(crate) struct Row {
     pub(crate) experiment: Experiment,
 }
 
+impl Row {
+    /// Whether it measures memory, or fills gigabytes: the stores of all servers are in memory at the same time.
+    pub(crate) fn needs_new_cluster(&self) -> bool {
+        matches!(
+            self.experiment,
+            Experiment::Keys(_) | Experiment::Closed { kind: Kind::Put, value_bytes: 65_536.., .. }
+        )
+    }
+}
+
 /// The goal for a figure's ratio. "with by without" is a ratio already.
 pub(crate) fn goal(row: &str, figure: &str) -> Option<f64> {
     Some(match (row, figure) {
