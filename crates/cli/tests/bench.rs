@@ -275,3 +275,23 @@ fn an_older_program_is_compared_row_by_row() {
         assert!(row["ratio"].as_f64().is_some_and(|ratio| ratio > 0.0), "{row}");
     }
 }
+
+/// Ctrl-C ends the members, the paused ones too, and removes their data.
+#[test]
+fn an_interrupted_comparison_leaves_nothing() {
+    let folder = tempfile::tempdir().expect("a place for files");
+    let data = folder.path().to_str().expect("UTF-8");
+    let words =
+        ["compare", "--synod", SYNOD, "--only=scale: put, 1 members", "--seconds=0.1", "--data-dir", data];
+    let mut child = quiet(&mut bench(&words)).stderr(Stdio::null()).spawn().expect("it starts");
+    let of_members = || {
+        let processes = std::fs::read_dir("/proc").expect("processes").flatten();
+        let lines =
+            processes.filter_map(|process| std::fs::read_to_string(process.path().join("cmdline")).ok());
+        lines.filter(|line| line.contains(&format!("--data-dir={data}"))).count()
+    };
+    until("the second cluster, while the first is paused", || of_members() == 2);
+    assert!(Command::new("kill").args(["-INT", &child.id().to_string()]).status().expect("kill").success());
+    assert_eq!(child.wait().expect("it ends").code(), Some(1));
+    assert_eq!((of_members(), std::fs::read_dir(data).expect("the folder").count()), (0, 0));
+}

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use synod_load::cluster::Contender;
 use synod_load::compare::{Options as Plan, compare, names};
+use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -85,7 +86,13 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
         only: options.only.clone(),
         warms_memory: options.warm_memory,
     };
-    let results = compare(&plan, |said| eprintln!("{said}")).await?;
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    // Dropping the comparison kills its members; those that are paused would not act on a signal.
+    let results = tokio::select! {
+        results = compare(&plan, |said| eprintln!("{said}")) => results?,
+        _ = interrupt.recv() => bail!("interrupted"),
+        _ = terminate.recv() => bail!("terminated"),
+    };
     let table = format!("{}\n{}", machine(), results.markdown());
     println!("{table}");
     let write = |file: &PathBuf, text: String| {
