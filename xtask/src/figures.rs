@@ -101,8 +101,9 @@ fn tables(outcome: &Value) -> Result<String> {
         sets[place].1.push_str(&(line + "\n"));
     }
     let failures = outcome["failures"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let failures: String =
-        failures.iter().filter_map(Value::as_str).map(|failure| format!("- {failure}\n")).collect();
+    // Other builds have no column, and their names are paths.
+    let shown = failures.iter().filter_map(Value::as_str).filter(|failure| !failure.contains(": other: "));
+    let failures: String = shown.map(|failure| format!("- {failure}\n")).collect();
     let failures = if failures.is_empty() { failures } else { format!("Failed:\n\n{failures}\n") };
     Ok(sets.into_iter().map(|(_, table)| table + "\n").collect::<String>() + &failures)
 }
@@ -171,7 +172,7 @@ mod tests {
                 row("scale: get", "cpu", "us", 2.0.into(), &[]),
                 row("keys", "resident", "MiB", 0.5.into(), &[353.4]),
             ],
-            "failures": ["round 1: no"],
+            "failures": ["round 1: no", "round 1: other: old/synod: no"],
             "contenders": ["synod 0.1.0", "other: old/synod", "etcd 3.5.1"], "machine": "2 cores", "rounds": 2, "seconds": 0.5,
         });
         assert_eq!(conditions(&outcome), "synod 0.1.0, etcd 3.5.1; 2 cores. Rounds: 2, with loads of 0.5 s.");
