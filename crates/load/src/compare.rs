@@ -92,6 +92,7 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
                             say(&failure);
                             results.failed(failure);
                             drop(cluster);
+                            // The next server's cluster runs already, so nothing else waits for this.
                             tokio::time::sleep(memory::GIVING_BACK).await;
                         }
                     }
