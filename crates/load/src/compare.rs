@@ -1,19 +1,20 @@
 //! Compares Synod with etcd: the same load, the same experiments, alternating for several rounds.
 //!
 //! Each round starts a new cluster for each server. The servers take turns in every row, because a shared machine's
-//! speed changes within minutes; the clusters of the others are paused meanwhile. Ratios are relative to the best etcd
-//! result of each row. Rows in which Synod is worse are included.
+//! speed changes within seconds. Ratios are relative to the best etcd result of each row. Rows in which Synod is worse
+//! are included.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::cluster::{Cluster, Contender};
-use crate::experiments::experiment;
+use crate::cluster::{Cluster, Contender, OTHER_BUILD};
+use crate::experiments::{experiment, settle};
 use crate::memory;
-use crate::results::Results;
+use crate::results::{Figure, Results};
 pub use crate::rows::names;
 use crate::rows::{Row, rows};
 
@@ -23,6 +24,8 @@ pub struct Options {
     pub contenders: Vec<Contender>,
     /// How often all experiments are run.
     pub rounds: usize,
+    /// How often each server is measured in a row, in each round.
+    pub turns: usize,
     /// The duration of each measurement.
     pub measure: Duration,
     /// The folder for the clusters' data.
@@ -60,7 +63,12 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
         for (_, group) in &groups {
             let mut clusters: Vec<Option<Cluster>> = options.contenders.iter().map(|_| None).collect();
             for row in group {
-                for at in turns(clusters.len(), round) {
+                if options.turns > 1 {
+                    // The stores grow with every turn.
+                    clusters.fill_with(|| None);
+                }
+                let turns = if row.needs_new_cluster() { 1 } else { options.turns };
+                for (turn, at) in order(clusters.len(), round * turns..(round + 1) * turns) {
                     let name = &options.contenders[at].name;
                     say(&format!("round {round}: {name}: {}", row.name));
                     let kept = clusters[at].take().filter(|_| !row.needs_new_cluster());
@@ -68,14 +76,7 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
                         Some(cluster) => cluster,
                         None => start(&options.contenders[at], row, &options.folder).await?,
                     };
-                    let figures = async {
-                        cluster.resume().await?;
-                        if options.warms_memory {
-                            memory::warm();
-                        }
-                        experiment(&mut cluster, row, options.measure, best_etcd_put).await
-                    };
-                    match figures.await {
+                    match take_turn(&mut cluster, row, options, best_etcd_put).await {
                         Ok(figures) => {
                             if name.starts_with("etcd") && row.name == "put" {
                                 best_etcd_put = figures[0].value.max(best_etcd_put);
@@ -83,8 +84,7 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
                             for figure in &figures {
                                 say(&format!("    {} {:.2} {}", figure.name, figure.value, figure.unit));
                             }
-                            results.note(&row.name, at, figures);
-                            cluster.pause()?;
+                            results.note(&row.name, at, turn, figures);
                             clusters[at] = Some(cluster);
                         }
                         Err(error) => {
@@ -103,9 +103,33 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
     Ok(results)
 }
 
-/// The order of the servers in a round: a different one goes first each time.
-fn turns(servers: usize, round: usize) -> impl Iterator<Item = usize> {
-    (0..servers).map(move |turn| (turn + round) % servers)
+/// Each turn with each server; a different one goes first each time.
+fn order(servers: usize, turns: Range<usize>) -> impl Iterator<Item = (usize, usize)> {
+    turns.flat_map(move |turn| (0..servers).map(move |place| (turn, (turn + place) % servers)))
+}
+
+/// Measures a row, and leaves the cluster so that it takes nothing from the next server's turn.
+async fn take_turn(
+    cluster: &mut Cluster,
+    row: &Row,
+    options: &Options,
+    etcd_put: f64,
+) -> Result<Vec<Figure>> {
+    // etcd keeps working long after a load. Synod soon falls idle, and a pause would cost it an election in each turn.
+    let pauses = options.contenders[1..].iter().any(|other| !other.name.starts_with(OTHER_BUILD));
+    if pauses {
+        cluster.resume().await?;
+        settle(cluster).await?;
+    }
+    if options.warms_memory {
+        memory::warm();
+    }
+    let figures = experiment(cluster, row, options.measure, etcd_put).await?;
+    match pauses {
+        true => cluster.pause()?,
+        false => settle(cluster).await?,
+    }
+    Ok(figures)
 }
 
 /// A new cluster of the kind that a row needs.

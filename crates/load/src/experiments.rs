@@ -32,7 +32,7 @@ const CONNECTING: usize = 64;
 
 /// Waits, with a limit, until the members are idle, so that work from the previous row (for example a snapshot) does
 /// not count for the next.
-async fn settle(cluster: &Cluster) -> Result<()> {
+pub(crate) async fn settle(cluster: &Cluster) -> Result<()> {
     const LOOK: Duration = Duration::from_millis(250);
     const LOOKS: usize = 60;
     let mut before = cluster.usage()?.cpu;
@@ -54,7 +54,6 @@ pub(crate) async fn experiment(
     measure: Duration,
     etcd_put: f64,
 ) -> Result<Vec<Figure>> {
-    settle(cluster).await?;
     let figure = |name, unit, better, value| Figure { name, unit, better, value };
     match row.experiment {
         Experiment::Closed { kind, connections, streams, value_bytes } => {
@@ -193,6 +192,7 @@ async fn plan(
         kind,
         keys,
         value_bytes,
+        warmup: Plan::default().warmup.min(measure / 2),
         end: End { after: measure, requests: u64::MAX },
         ..Plan::default()
     })

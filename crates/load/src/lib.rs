@@ -26,7 +26,7 @@
 //! | `cluster` | clusters of local processes, Synod or etcd |
 //! | `compare` | Synod and etcd in alternation |
 //! | `rows`, `experiments`, `greedy` | what is compared, and how each row is measured |
-//! | `results` | the figures, with ratios and goals |
+//! | `results`, `pairs` | the figures, with ratios and goals; a ratio turn by turn, with its uncertainty |
 //! | `family` | the protocols compared with each other |
 //! | `stores` | other stores: ZooKeeper, NATS, Redis |
 //! | `history` | a run's history for `synod check` |
@@ -49,6 +49,7 @@ pub mod login;
 pub mod measure;
 mod memory;
 mod pace;
+mod pairs;
 pub mod plan;
 pub mod process;
 pub mod report;

@@ -1,10 +1,12 @@
 //! The figures of a comparison, as a table and as JSON.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
 use crate::cluster::OTHER_BUILD;
+use crate::pairs::{Pairs, median};
 use crate::rows::{WITH_BY_WITHOUT, goal};
 
 /// The direction in which a figure is better.
@@ -24,7 +26,7 @@ pub(crate) struct Figure {
     pub(crate) value: f64,
 }
 
-/// All results, by row, figure, server and round.
+/// All results, by row, figure, server and turn.
 #[derive(Default)]
 pub struct Results {
     rows: Vec<(String, Vec<Measured>)>,
@@ -36,16 +38,8 @@ struct Measured {
     figure: &'static str,
     unit: &'static str,
     better: Better,
-    /// By server, then by round.
-    values: Vec<Vec<f64>>,
-}
-
-/// The median; the mean of the middle two for an even number. NaN without values.
-fn median(values: &[f64]) -> f64 {
-    let mut sorted = values.to_vec();
-    sorted.sort_by(f64::total_cmp);
-    let middle = sorted.get((sorted.len().max(1) - 1) / 2..=sorted.len() / 2);
-    middle.map_or(f64::NAN, |middle| middle.iter().sum::<f64>() / middle.len() as f64)
+    /// By server, then by turn; a turn that failed has none.
+    values: Vec<BTreeMap<usize, f64>>,
 }
 
 impl Results {
@@ -59,7 +53,8 @@ impl Results {
         self.failures.push(failure);
     }
 
-    pub(crate) fn note(&mut self, row: &str, contender: usize, figures: Vec<Figure>) {
+    /// A server's figures in a turn; turns are counted through all rounds.
+    pub(crate) fn note(&mut self, row: &str, contender: usize, turn: usize, figures: Vec<Figure>) {
         let known = self.rows.iter().position(|(name, _)| name == row).unwrap_or_else(|| {
             self.rows.push((row.to_owned(), Vec::new()));
             self.rows.len() - 1
@@ -67,17 +62,22 @@ impl Results {
         for Figure { name, unit, better, value } in figures {
             let measured = &mut self.rows[known].1;
             let at = measured.iter().position(|known| known.figure == name).unwrap_or_else(|| {
-                let values = vec![Vec::new(); self.contenders.len()];
+                let values = vec![BTreeMap::new(); self.contenders.len()];
                 measured.push(Measured { figure: name, unit, better, values });
                 measured.len() - 1
             });
-            measured[at].values[contender].push(value);
+            measured[at].values[contender].insert(turn, value);
         }
     }
 
     /// Whether this server is another build of Synod.
     fn is_build(&self, at: usize) -> bool {
         self.contenders[at].starts_with(OTHER_BUILD)
+    }
+
+    /// The other builds of Synod among the servers.
+    fn builds(&self) -> impl Iterator<Item = usize> {
+        (1..self.contenders.len()).filter(|at| self.is_build(*at))
     }
 
     /// The ratio to the best etcd, which the goals are about; without an etcd, to the best other build.
@@ -97,22 +97,22 @@ impl Results {
         for (row, measured) in &self.rows {
             for figure in measured {
                 let _ = write!(out, "| {row} | {} ({}) |", figure.figure, figure.unit);
-                for values in &figure.values {
+                for values in (0..self.contenders.len()).map(|at| figure.of(at)) {
                     let (low, high) = values
                         .iter()
                         .fold((f64::MAX, f64::MIN), |(low, high), value| (low.min(*value), high.max(*value)));
-                    let digits = usize::from(median(values) < 100.0);
+                    let digits = usize::from(median(&values) < 100.0);
                     let _ = match values.is_empty() {
                         true => write!(out, " failed |"),
                         false => {
-                            write!(out, " {:.digits$} ({low:.digits$} to {high:.digits$}) |", median(values))
+                            write!(out, " {:.digits$} ({low:.digits$} to {high:.digits$}) |", median(&values))
                         }
                     };
                 }
                 let ratio = self.ratio(figure);
                 let goal = goal(row, figure.figure);
                 let judged = match figure.figure {
-                    WITH_BY_WITHOUT => median(&figure.values[0]),
+                    WITH_BY_WITHOUT => median(&figure.of(0)),
                     _ => ratio,
                 };
                 let met = goal.map(|goal| match figure.better {
@@ -139,13 +139,27 @@ impl Results {
                 let _ = writeln!(out, " {ratio} | {goal} | {verdict} |");
             }
         }
+        out.extend(self.builds().map(|at| self.paired_markdown(at)));
         for failure in &self.failures {
             let _ = writeln!(out, "\nFailed: {failure}");
         }
         out
     }
 
-    /// Every value of every round.
+    /// A Markdown table of Synod's figures divided by those of another build, turn by turn.
+    fn paired_markdown(&self, build: usize) -> String {
+        let name = &self.contenders[build];
+        let mut out =
+            format!("\n| row | figure | ratio to {name} | 95 % interval | pairs |\n|---|---|---|---|---|\n");
+        for (row, measured) in &self.rows {
+            for (figure, pairs) in measured.iter().filter_map(|figure| Some((figure, figure.pairs(build)?))) {
+                let _ = writeln!(out, "| {row} | {} | {} |", figure.figure, pairs.markdown());
+            }
+        }
+        out
+    }
+
+    /// Every value of every turn.
     #[must_use]
     pub fn json(&self) -> Value {
         let rows: Vec<Value> = self
@@ -156,13 +170,17 @@ impl Results {
                     let by: serde_json::Map<String, Value> = self
                         .contenders
                         .iter()
-                        .zip(&figure.values)
-                        .map(|(name, values)| (name.clone(), json!(values)))
+                        .enumerate()
+                        .map(|(at, name)| (name.clone(), json!(figure.of(at))))
+                        .collect();
+                    let paired: serde_json::Map<String, Value> = self
+                        .builds()
+                        .filter_map(|at| Some((self.contenders[at].clone(), figure.pairs(at)?.json())))
                         .collect();
                     json!({
                         "row": row, "figure": figure.figure, "unit": figure.unit, "values": by, "ratio": self.ratio(figure),
                         "ratio_to_other_builds": figure.ratio(|at| self.is_build(at)),
-                        "goal": goal(row, figure.figure),
+                        "paired": paired, "goal": goal(row, figure.figure),
                     })
                 })
             })
@@ -172,15 +190,27 @@ impl Results {
 }
 
 impl Measured {
+    /// A server's values, in the order of the turns.
+    fn of(&self, at: usize) -> Vec<f64> {
+        self.values[at].values().copied().collect()
+    }
+
+    /// Synod's values beside another server's, in the turns that both have completed.
+    fn pairs(&self, at: usize) -> Option<Pairs> {
+        Pairs::new(
+            self.values[0].iter().filter_map(|(turn, ours)| Some((*ours, *self.values[at].get(turn)?))),
+        )
+    }
+
     /// Synod's median divided by the best of the other servers that count. Those that failed have NaN, which `min` and
     /// `max` pass over.
     fn ratio(&self, counts: impl Fn(usize) -> bool) -> f64 {
-        let others = (1..self.values.len()).filter(|at| counts(*at)).map(|at| median(&self.values[at]));
+        let others = (1..self.values.len()).filter(|at| counts(*at)).map(|at| median(&self.of(at)));
         let best = match self.better {
             Better::More => others.fold(f64::NAN, f64::max),
             Better::Less => others.fold(f64::NAN, f64::min),
         };
-        median(&self.values[0]) / best
+        median(&self.of(0)) / best
     }
 }
 
@@ -197,6 +227,7 @@ mod tests {
                 results.note(
                     "put",
                     at,
+                    0,
                     vec![Figure { name: "rate", unit: "/s", better: Better::More, value }],
                 );
             }
@@ -208,25 +239,43 @@ mod tests {
         assert_eq!(ratios(&[ours, etcd]), [Some(15.0), None]);
     }
 
+    /// A turn in which one build failed does not shift the later pairs.
+    #[test]
+    fn pairs_are_of_one_turn() {
+        let mut results = Results::new(vec!["synod".into(), "other: before".into()]);
+        for (at, turn, value) in [(0, 0, 900.0), (0, 1, 20.0), (1, 1, 10.0), (0, 2, 80.0), (1, 2, 40.0)] {
+            results.note(
+                "put",
+                at,
+                turn,
+                vec![Figure { name: "rate", unit: "/s", better: Better::More, value }],
+            );
+        }
+        assert!(results.markdown().ends_with("| put | rate | 2.000 | – | 2 |\n"), "{}", results.markdown());
+        let paired = json!({ "other: before": { "median": 2.0, "interval": null, "pairs": 2 } });
+        assert_eq!(results.json()["rows"][0]["paired"], paired);
+    }
+
     /// Ratios use the best etcd in either direction; missed goals and rows with a worse result are marked.
     #[test]
     fn ratios_and_verdicts() {
         let mut results =
             Results { contenders: vec!["ours".into(), "old".into(), "new".into()], ..Results::default() };
         let figure = |name, better, value| Figure { name, unit: "/s", better, value };
-        for (at, rate, cpu) in
-            [(0, 60.0, 2.0), (0, 62.0, 2.0), (0, 90.0, 2.0), (1, 8.0, 10.0), (2, 10.0, 40.0)]
+        for (at, turn, rate, cpu) in
+            [(0, 0, 60.0, 2.0), (0, 1, 62.0, 2.0), (0, 2, 90.0, 2.0), (1, 0, 8.0, 10.0), (2, 0, 10.0, 40.0)]
         {
             let figures = vec![figure("rate", Better::More, rate), figure("cpu", Better::Less, cpu)];
-            results.note("put", at, figures);
+            results.note("put", at, turn, figures);
         }
-        results.note("lost", 0, vec![figure("errors", Better::Less, 0.0)]);
-        results.note("lost", 1, vec![figure("errors", Better::Less, 0.0)]);
-        results.note("theirs", 2, vec![figure("puts", Better::More, 1.0), figure("puts", Better::More, 2.0)]);
-        results.note("tls: get", 0, vec![figure("rate", Better::More, 12.0)]);
-        results.note("tls: get", 1, vec![figure("rate", Better::More, 2.0)]);
-        results.note("other", 0, vec![figure("puts", Better::More, 1.0)]);
-        results.note("other", 1, vec![figure("puts", Better::More, 2.0)]);
+        results.note("lost", 0, 0, vec![figure("errors", Better::Less, 0.0)]);
+        results.note("lost", 1, 0, vec![figure("errors", Better::Less, 0.0)]);
+        results.note("theirs", 2, 0, vec![figure("puts", Better::More, 1.0)]);
+        results.note("theirs", 2, 1, vec![figure("puts", Better::More, 2.0)]);
+        results.note("tls: get", 0, 0, vec![figure("rate", Better::More, 12.0)]);
+        results.note("tls: get", 1, 0, vec![figure("rate", Better::More, 2.0)]);
+        results.note("other", 0, 0, vec![figure("puts", Better::More, 1.0)]);
+        results.note("other", 1, 0, vec![figure("puts", Better::More, 2.0)]);
         let table = results.markdown();
         assert!(table.contains("| put | rate (/s) | 62.0 (60.0 to 90.0) | 8.0 (8.0 to 8.0) | 10.0 (10.0 to 10.0) | 6.200 | at least 15.0 | missed |"), "{table}");
         assert!(table.contains(" 0.200 | at most 0.050 | missed |"), "{table}");

@@ -28,6 +28,10 @@ pub(super) struct Options {
     /// How often to run all experiments
     #[arg(long, default_value_t = 3)]
     rounds: usize,
+    /// How often to measure each server in an experiment, in turn; many short turns show small differences between two
+    /// builds. Experiments that fill the memory have one turn a round
+    #[arg(long, default_value_t = 1)]
+    turns: usize,
     /// Duration of each measurement, in seconds
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
@@ -40,7 +44,7 @@ pub(super) struct Options {
     /// Write to 3 GiB of free memory before each experiment, for virtual machines where its first use is slow.
     #[arg(long)]
     warm_memory: bool,
-    /// Write every value of every round as JSON
+    /// Write every value of every turn as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
     /// Write the table to a file, too
@@ -66,8 +70,11 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
     if let Some(word) = unknown {
         bail!("--only: no experiment begins with '{word}'; --list names them");
     }
-    if options.rounds == 0 || !(0.1..=3600.0).contains(&options.seconds) {
-        bail!("--rounds is at least 1, and --seconds 0.1 to 3600");
+    if options.rounds == 0
+        || !(1..=1000).contains(&options.turns)
+        || !(0.1..=3600.0).contains(&options.seconds)
+    {
+        bail!("--rounds is at least 1, --turns 1 to 1000, and --seconds 0.1 to 3600");
     }
     let mut ours = Contender::synod()?;
     ours.flags.clone_from(&options.synod_flag);
@@ -81,6 +88,7 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
     let plan = Plan {
         contenders,
         rounds: options.rounds,
+        turns: options.turns,
         measure: Duration::from_secs_f64(options.seconds),
         folder: options.data_dir.clone(),
         only: options.only.clone(),
@@ -102,6 +110,7 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
         let mut json = results.json();
         json["machine"] = machine().trim().into();
         json["rounds"] = options.rounds.into();
+        json["turns"] = options.turns.into();
         json["seconds"] = options.seconds.into();
         write(file, format!("{json:#}\n"))?;
     }
