@@ -392,6 +392,9 @@ fn bench_on_one_member() {
     assert!(shell.fails(&["bench", "load", "--pids", "4294967295"]).contains("4294967295"));
     assert!(shell.fails(&["bench", "compare"]).contains("--etcd"));
     assert!(
+        shell.fails(&["bench", "compare", "--synod", "synod", "--turns", "0"]).contains("--turns 1 to 1000")
+    );
+    assert!(
         shell.fails(&["bench", "compare", "--etcd", "/bin/true"]).contains("does not say that it is etcd")
     );
 }

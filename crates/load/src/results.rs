@@ -82,8 +82,11 @@ impl Results {
 
     /// The ratio to the best etcd, which the goals are about; without an etcd, to the best other build.
     fn ratio(&self, figure: &Measured) -> f64 {
-        let has_etcd = (1..self.contenders.len()).any(|at| !self.is_build(at));
-        figure.ratio(|at| !has_etcd || !self.is_build(at))
+        figure.ratio(|at| !self.has_etcd() || !self.is_build(at))
+    }
+
+    fn has_etcd(&self) -> bool {
+        (1..self.contenders.len()).any(|at| !self.is_build(at))
     }
 
     /// A Markdown table of medians with their range, the ratio of Synod to the best etcd, and the goal if there is one.
@@ -110,7 +113,7 @@ impl Results {
                     };
                 }
                 let ratio = self.ratio(figure);
-                let goal = goal(row, figure.figure);
+                let goal = goal(row, figure.figure).filter(|_| self.has_etcd());
                 let judged = match figure.figure {
                     WITH_BY_WITHOUT => median(&figure.of(0)),
                     _ => ratio,
@@ -252,6 +255,7 @@ mod tests {
             );
         }
         assert!(results.markdown().ends_with("| put | rate | 2.000 | – | 2 |\n"), "{}", results.markdown());
+        assert!(!results.markdown().contains("missed"), "the goals are about etcd");
         let paired = json!({ "other: before": { "median": 2.0, "interval": null, "pairs": 2 } });
         assert_eq!(results.json()["rows"][0]["paired"], paired);
     }
