@@ -72,6 +72,10 @@ pub trait Protocol: Sized {
         false
     }
 
+    /// The log has taken the records of [`Protocol::checkpoint_ahead`]. [`Protocol::checkpoint`] is not called for that
+    /// snapshot, so what follows it need not stay in memory.
+    fn checkpoint_begun(&mut self) {}
+
     /// The last delivery that is final. `None`, the usual case: all are. Later ones may be
     /// [undone](Output::rewind). Snapshots hold only final deliveries, and after [`Input::Freezing`] this never
     /// falls below the index given there.

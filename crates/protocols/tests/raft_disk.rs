@@ -227,11 +227,8 @@ fn a_leader_knows_what_its_own_state_holds() {
     }
 }
 
-/// A leader keeps delivered entries only up to its limit, and accepts no more once undroppable ones reach the
-/// backlog's: with a disconnected peer, or a stuck disk, memory stays bounded.
-#[test]
-fn memory_is_bounded() {
-    let options = Options { log_bytes_max: 10_000, backlog_bytes_max: 40_000, ..options() };
+/// The leader of a cluster of one.
+fn alone(options: Options) -> Bench {
     let found = vec![Record::SnapshotBase { last: at(1, 1), members: Arc::new(Members::of([NodeId(1)])) }];
     let snapshot = Some(SnapshotRef::in_memory(Index(1), Bytes::from_static(b"state")));
     let mut bench = Bench::with(options, Recovered { records: found, snapshot, ..Default::default() });
@@ -239,11 +236,48 @@ fn memory_is_bounded() {
     bench.now = Time(10_000_000_000);
     bench.step(Input::Timeout);
     bench.step(Input::Durable(bench.out.written()));
-    let kept = |bench: &Bench| bench.raft.entries().count();
-    let propose = |bench: &mut Bench| {
-        let Body::Batch(batch) = entry(9, "x").body else { unreachable!() };
-        bench.step(Input::Propose(batch));
+    bench
+}
+
+fn kept(bench: &Bench) -> usize {
+    bench.raft.entries().count()
+}
+
+fn propose(bench: &mut Bench) {
+    let Body::Batch(batch) = entry(9, "x").body else { unreachable!() };
+    bench.step(Input::Propose(batch));
+}
+
+/// However long a snapshot takes to write, proposals go on once its checkpoint is begun. Some entries stay for a peer
+/// that may get the snapshot.
+#[test]
+fn a_slow_snapshot_stops_no_proposals() {
+    let mut bench = alone(Options { log_bytes_max: 10_000, backlog_bytes_max: 160_000, ..options() });
+    let decide = |bench: &mut Bench| {
+        for _ in 0..5000 {
+            propose(bench);
+            bench.step(Input::Durable(bench.out.written()));
+        }
     };
+    decide(&mut bench);
+    bench.step(Input::Freezing(bench.raft.status().decided));
+    assert!(bench.raft.checkpoint_ahead(&mut Vec::new()));
+    bench.raft.checkpoint_begun();
+    decide(&mut bench);
+    assert_eq!(bench.out.answers.len(), 0, "nothing is refused");
+    assert!((300..420).contains(&kept(&bench)), "{} entries of about 100 bytes in 40,000", kept(&bench));
+    // That snapshot fails, and the next one has no checkpoint in advance: its entries all stay.
+    let at = bench.raft.status().decided;
+    bench.step(Input::Freezing(at));
+    decide(&mut bench);
+    assert!(kept(&bench) as u64 >= bench.raft.status().decided.0 - at.0 && kept(&bench) > 1000);
+}
+
+/// A leader keeps delivered entries only up to its limit, and accepts no more once undroppable ones reach the
+/// backlog's: with a disconnected peer, or a stuck disk, memory stays bounded.
+#[test]
+fn memory_is_bounded() {
+    let mut bench = alone(Options { log_bytes_max: 10_000, backlog_bytes_max: 40_000, ..options() });
     for _ in 0..1000 {
         propose(&mut bench);
         bench.step(Input::Durable(bench.out.written()));

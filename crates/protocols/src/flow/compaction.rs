@@ -1,8 +1,8 @@
 //! Log compaction: which entries stay in memory once a snapshot covers them.
 //!
 //! The replica layer owns the state machine and its snapshots. Delivered entries stay in memory for lagging
-//! peers, up to `log_bytes_max`. Entries after a snapshot that is being written stay, because the next
-//! checkpoint needs them; entries after a snapshot that is being sent stay up to four times that limit.
+//! peers, up to `log_bytes_max`. Entries after a snapshot that is being written or sent stay up to four times
+//! that limit. All of them stay if the next checkpoint needs them, because it was not taken in advance.
 
 use synod_core::{Index, Output, Protocol, SnapshotRef};
 

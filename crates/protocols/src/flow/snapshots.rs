@@ -24,6 +24,8 @@ pub(crate) struct Snapshots<E> {
     saved: Option<E>,
     /// The one that is being written.
     freezing: Option<E>,
+    /// Whether the checkpoint above that one was taken in advance, and so needs no entries.
+    is_ahead: bool,
     /// Set while a fresh one was requested and has not been saved.
     pub(crate) is_wanted: bool,
     /// Set until the checkpoint above the newest has been taken, which needs all later entries.
@@ -33,7 +35,14 @@ pub(crate) struct Snapshots<E> {
 impl<E: SnapshotEnd> Snapshots<E> {
     /// Of a replica whose newest snapshot ends at `newest`.
     pub(crate) fn new(newest: Index) -> Snapshots<E> {
-        Snapshots { newest, saved: None, freezing: None, is_wanted: false, checkpoint_due: false }
+        Snapshots {
+            newest,
+            saved: None,
+            freezing: None,
+            is_ahead: false,
+            is_wanted: false,
+            checkpoint_due: false,
+        }
     }
 
     /// The position of the newest saved snapshot.
@@ -53,7 +62,14 @@ impl<E: SnapshotEnd> Snapshots<E> {
 
     /// A snapshot with this end is being written.
     pub(crate) fn freeze(&mut self, end: Option<E>) {
-        self.freezing = end.or(self.freezing.take());
+        // After a checkpoint in advance, the entries above an earlier end may be gone.
+        let was_ahead = std::mem::take(&mut self.is_ahead);
+        self.freezing = end.or(self.freezing.take().filter(|_| !was_ahead));
+    }
+
+    /// The checkpoint above the snapshot that is being written was taken in advance.
+    pub(crate) fn checkpoint_begun(&mut self) {
+        self.is_ahead = true;
     }
 
     /// This replica's snapshot at `at` is saved.
@@ -122,8 +138,9 @@ impl<E: SnapshotEnd> Snapshots<E> {
     }
 
     /// The position up to which entries may be dropped from memory, if everything up to `delivered` was
-    /// delivered. `surplus` returns the oldest entries that exceed a size, up to a limit. While a peer is about
-    /// to continue from the newest snapshot (`is_awaited`), later entries stay up to four times the budget.
+    /// delivered. `surplus` returns the oldest entries that exceed a size, up to a limit. Entries stay up to four
+    /// times the budget after a snapshot that a peer may continue from: the newest if it `is_awaited`, and the one
+    /// that is being written.
     pub(crate) fn droppable(
         &self,
         budget: usize,
@@ -135,11 +152,14 @@ impl<E: SnapshotEnd> Snapshots<E> {
         if self.checkpoint_due {
             limit = limit.min(self.newest);
         }
-        if let Some(frozen) = &self.freezing {
-            limit = limit.min(frozen.at());
+        let frozen = self.freezing.as_ref().map(E::at);
+        if let Some(at) = frozen.filter(|_| !self.is_ahead) {
+            limit = limit.min(at);
         }
-        let end = surplus(budget, limit);
-        if is_awaited { end.min(self.newest.max(surplus(budget.saturating_mul(4), limit))) } else { end }
+        if let Some(at) = frozen.into_iter().chain(is_awaited.then_some(self.newest)).min() {
+            limit = limit.min(at.max(surplus(budget.saturating_mul(4), limit)));
+        }
+        surplus(budget, limit)
     }
 
     /// The checkpoint above the newest snapshot is taken right after the flush that follows the save.

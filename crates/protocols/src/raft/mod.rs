@@ -131,6 +131,10 @@ impl Protocol for Raft {
         self.snapshots.freezing().cloned().map(|covered| self.write_above(covered, records)).is_some()
     }
 
+    fn checkpoint_begun(&mut self) {
+        self.snapshots.checkpoint_begun();
+    }
+
     fn awaits_disk(&self) -> bool {
         match &self.part {
             Part::Leader(leading) => self.leader_awaits_disk(leading),

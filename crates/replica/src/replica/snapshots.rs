@@ -288,6 +288,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let mut records = Vec::new();
         self.snapshots.ahead = (self.protocol.checkpoint_ahead(&mut records) && world.begin_checkpoint())
             .then(|| {
+                self.protocol.checkpoint_begun();
                 if Mutant::CheckpointForgets.is_on() {
                     records.pop();
                 }
