@@ -24,7 +24,7 @@ struct Branch {
 }
 
 /// A position in the index; valid until the next change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
     leaf: usize,
     slot: usize,
@@ -39,12 +39,13 @@ impl Place {
 
 /// All keys, in order.
 ///
-/// Invariants: no leaf is empty, except that there is always one leaf; separators ascend strictly, and all but the first,
-/// which counts as below everything, begin with `prefix`; `hints` has for each the eight bytes that follow it.
+/// Invariants: no leaf is empty, except that there is always one leaf; separators ascend strictly, and the first counts as
+/// below everything; `hints` has the [`hint`] of each of the others.
 #[derive(Clone, Debug)]
 pub(crate) struct Index {
     branches: Vec<Branch>,
     hints: Vec<u64>,
+    /// What most separators begin with.
     prefix: Box<[u8]>,
 }
 
@@ -55,9 +56,15 @@ impl Default for Index {
     }
 }
 
-/// Eight bytes of a separator or a key from `skip` on, padded with zeros.
-fn hint(key: &[u8], skip: usize) -> u64 {
-    let rest = &key[skip..];
+/// A number that ascends with the keys: the eight bytes after `prefix`, padded with zeros. Keys without the prefix get the
+/// lowest or the highest.
+fn hint(key: &[u8], prefix: &[u8]) -> u64 {
+    let (start, rest) = key.split_at(prefix.len().min(key.len()));
+    match start.cmp(prefix) {
+        Ordering::Less => return 0,
+        Ordering::Greater => return u64::MAX,
+        Ordering::Equal => {}
+    }
     match rest.first_chunk::<8>() {
         Some(bytes) => u64::from_be_bytes(*bytes),
         None => rest.iter().rev().fold(0, |hint, byte| hint >> 8 | u64::from(*byte) << 56),
@@ -67,7 +74,19 @@ fn hint(key: &[u8], skip: usize) -> u64 {
 impl Index {
     /// The position of `key`, or where it would be inserted.
     pub(crate) fn find(&self, arena: &Arena, key: &[u8]) -> Result<Place, Place> {
-        let leaf = self.find_leaf(key);
+        self.find_in(self.find_leaf(key), arena, key)
+    }
+
+    /// The same as [`Index::find`], but faster if the key belongs into the leaf of `near`, which may be out of date.
+    pub(crate) fn find_near(&self, arena: &Arena, key: &[u8], near: Place) -> Result<Place, Place> {
+        let begins_before = |leaf: usize| self.branches.get(leaf).is_some_and(|it| *it.separator <= *key);
+        match begins_before(near.leaf) && !begins_before(near.leaf + 1) {
+            true => self.find_in(near.leaf, arena, key),
+            false => self.find(arena, key),
+        }
+    }
+
+    fn find_in(&self, leaf: usize, arena: &Arena, key: &[u8]) -> Result<Place, Place> {
         match self.branches[leaf].leaf.find(arena, key) {
             Ok(slot) => Ok(Place { leaf, slot }),
             Err(slot) => Err(Place { leaf, slot }),
@@ -97,28 +116,21 @@ impl Index {
 
     /// The leaf that may contain the key: the number of separators, without the first, that are not above it.
     fn find_leaf(&self, key: &[u8]) -> usize {
-        let skip = self.prefix.len();
-        match key[..skip.min(key.len())].cmp(&self.prefix) {
-            Ordering::Less => return 0,
-            Ordering::Greater => return self.branches.len() - 1,
-            Ordering::Equal => {}
-        }
-        let alike = equal_range(&self.hints[1..], hint(key, skip));
+        let alike = equal_range(&self.hints[1..], hint(key, &self.prefix));
         alike.start + self.branches[1..][alike].partition_point(|branch| *branch.separator <= *key)
     }
 
     fn insert_branch(&mut self, position: usize, branch: Branch) {
-        if self.branches.len() == 1 {
-            self.prefix = branch.separator[..].into();
-        } else if !branch.separator.starts_with(&self.prefix) {
-            let common = common(&branch.separator, &self.prefix);
-            self.prefix = self.prefix[..common].into();
-            for (hint_of, branch) in self.hints.iter_mut().zip(&self.branches).skip(1) {
-                *hint_of = hint(&branch.separator, common);
-            }
-        }
-        self.hints.insert(position, hint(&branch.separator, self.prefix.len()));
+        self.hints.insert(position, hint(&branch.separator, &self.prefix));
         self.branches.insert(position, branch);
+        // An eighth at either end has no say: a few stray keys would make the hints of all others equal.
+        let strays = (self.branches.len() - 1) / 8;
+        let low = &self.branches[1 + strays].separator;
+        let prefix = &low[..common(low, &self.branches[self.branches.len() - 1 - strays].separator)];
+        if *prefix != *self.prefix {
+            self.hints = self.branches.iter().map(|branch| hint(&branch.separator, prefix)).collect();
+            self.prefix = prefix.into();
+        }
     }
 
     fn remove_branch(&mut self, position: usize) {
@@ -370,6 +382,40 @@ mod tests {
         (arena, index)
     }
 
+    /// Every key is found: with the prefix of most, below it, above it, and shorter than it.
+    #[test]
+    fn keys_without_the_prefix_are_found() {
+        let key = |number: usize| match number % 20 {
+            0 => format!("/a/{number}"),
+            1 => format!("zebra/{number}"),
+            _ => format!("/registry/pods/{:06}", number * 7_919 % 40_009),
+        };
+        let keys = || ["/", "/registry/pods"].map(String::from).into_iter().chain((0..40_000).map(key));
+        let (arena, index) = inserted(keys());
+        assert_eq!(*index.prefix, *b"/registry/pods/0");
+        for key in keys() {
+            let slot = index.get(&arena, key.as_bytes()).expect("it was inserted");
+            assert_eq!(arena.record(slot.head).key(), key.as_bytes());
+        }
+    }
+
+    /// No starting place changes the result: for keys that are there or not, separators, and leaves that are gone.
+    #[test]
+    fn searches_from_any_leaf_agree() {
+        let (arena, mut index) = inserted((0..3_000).map(|number| format!("{}/{number}", number % 3)));
+        for _ in 0..3 {
+            let separators = index.branches.iter().map(|branch| branch.separator.to_vec());
+            let keys = (0..4_000).step_by(7).map(|number| format!("{}/{number}", number % 4).into_bytes());
+            for key in keys.chain(separators) {
+                for leaf in 0..index.branches.len() + 2 {
+                    let near = Place { leaf, slot: 0 };
+                    assert_eq!(index.find_near(&arena, &key, near), index.find(&arena, &key));
+                }
+            }
+            index.remove_branch(0);
+        }
+    }
+
     /// Keys ascend below one key with another prefix, for example when a prefix is filled: that key gets a leaf
     /// of its own, the others fill theirs, and no search compares more than a few records.
     #[test]
@@ -384,6 +430,8 @@ mod tests {
                 let alike = hints.chunk_by(|one, other| one == other).map(<[u32]>::len).max();
                 assert!(alike <= Some(10), "{stray}: {alike:?} of {} look alike", slots.len());
             }
+            let alike = index.hints[1..].chunk_by(|one, other| one == other).map(<[u64]>::len).max();
+            assert!(alike <= Some(2), "{stray}: {alike:?} separators look alike");
             let keys = index.slots(index.first(), index.end()).map(|(_, slot)| arena.record(slot.head).key());
             assert!(keys.is_sorted());
         }

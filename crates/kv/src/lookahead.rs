@@ -12,17 +12,22 @@ use crate::index::Place;
 use crate::slot::Slot;
 use crate::view::View;
 
-/// The likely places of the keys that are written next, in order; `None` for a key that seems to be new.
+/// Where the next writes probably go.
 #[derive(Debug, Default)]
-pub(crate) struct Lookahead(VecDeque<Option<Place>>);
+pub(crate) struct Lookahead {
+    /// The likely places of the keys that are written next, in order; `None` for a key that seems to be new.
+    guesses: VecDeque<Option<Place>>,
+    /// The place of the last key without a right guess: new keys often come in ascending order.
+    last: Place,
+}
 
 impl Lookahead {
     /// Replaces the guesses, and prefetches the versions of these keys. Each pass loads, for all keys, what the next
     /// pass needs.
     pub(crate) fn prepare<'a>(&mut self, view: &View, keys: impl Iterator<Item = &'a [u8]>) {
-        self.0.clear();
-        self.0.extend(view.index.guess(keys));
-        let slots: Few<&Slot> = self.0.iter().flatten().map(|place| view.index.slot(*place)).collect();
+        self.guesses.clear();
+        self.guesses.extend(view.index.guess(keys));
+        let slots: Few<&Slot> = self.guesses.iter().flatten().map(|place| view.index.slot(*place)).collect();
         // Short loops without branches: the processor has many of their loads under way at once.
         black_box(slots.iter().fold(0, |sum, slot| sum ^ slot.head.offset()));
         let older: Few<_> = slots.iter().filter_map(|slot| slot.older.as_ref()).collect();
@@ -33,9 +38,13 @@ impl Lookahead {
 
     /// The position of the key that is written now, or where it would be inserted.
     pub(crate) fn find(&mut self, view: &View, key: &[u8]) -> Result<Place, Place> {
-        match self.0.pop_front().flatten() {
+        match self.guesses.pop_front().flatten() {
             Some(place) if view.index.has_at(&view.arena, place, key) => Ok(place),
-            _ => view.index.find(&view.arena, key),
+            _ => {
+                let found = view.index.find_near(&view.arena, key, self.last);
+                self.last = found.unwrap_or_else(|place| place);
+                found
+            }
         }
     }
 }
@@ -62,7 +71,7 @@ mod tests {
         let keys: Vec<String> = (0..1_500).map(|number| format!("{number:08}")).collect();
         keys.iter().for_each(|key| put(&mut mvcc, key));
         lookahead.prepare(&mvcc.view, keys.iter().map(String::as_bytes));
-        for (key, guess) in keys.iter().zip(lookahead.0) {
+        for (key, guess) in keys.iter().zip(lookahead.guesses) {
             assert_eq!(guess, mvcc.view.index.find(&mvcc.view.arena, key.as_bytes()).ok(), "{key}");
         }
     }
