@@ -9,6 +9,7 @@ mod claims;
 mod contract;
 mod ctl;
 mod demo;
+mod descriptors;
 mod discovery;
 mod keygen;
 mod log_file;
@@ -76,17 +77,6 @@ enum Command {
     },
 }
 
-/// Raises the limit of file descriptors to the allowed maximum: the usual thousand exists for programs that use
-/// `select`, and a member with ten thousand clients needs more.
-fn take_descriptors() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
-        // If this fails, the current limit has to do; `/metrics` shows it.
-        let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
-    }
-}
-
 /// The commands that use the flags for cluster and output, besides those of [`ctl::Command`].
 const CLUSTER_COMMANDS: [&str; 3] = ["bench", "proxy", "check"];
 
@@ -125,7 +115,7 @@ fn end_with_pipe() {
 
 fn main() -> ExitCode {
     end_with_pipe();
-    take_descriptors();
+    descriptors::reserve();
     let words: Vec<OsString> = std::env::args_os().collect();
     let name = words.first().and_then(|word| Path::new(word).file_name());
     match name.and_then(|name| name.to_str()) {

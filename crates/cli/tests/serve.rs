@@ -23,6 +23,17 @@ fn one_member_remembers() {
     assert_eq!(cluster.members[0].client().read("b").expect("read"), Some(common::base64("2")));
 }
 
+/// The kernel's table of descriptors has its size from the start: growing it would stop a member with several threads.
+#[cfg(target_os = "linux")]
+#[test]
+fn descriptors_are_reserved() {
+    let cluster = Cluster::start(1, &[]);
+    let status = fs::read_to_string(format!("/proc/{}/status", cluster.members[0].id())).expect("it runs");
+    let size = status.lines().find_map(|line| line.strip_prefix("FDSize:")?.trim().parse::<u64>().ok());
+    let allowed = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum;
+    assert!(size >= Some(allowed.unwrap_or(u64::MAX).min(10_000)), "{size:?} of {allowed:?}");
+}
+
 /// Port 0 leaves the choice to the system; the log and the list of members have its choice. Every line of the log says
 /// where it comes from, and the shortest limit makes every request a slow one.
 #[test]
