@@ -133,6 +133,12 @@ pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outco
         Some(path) => Some(Book::create(path).with_context(|| format!("cannot write {}", path.display()))?),
         None => None,
     };
+    // Before the clock starts: making long values, or many timers, is no wait for the server.
+    let mut lanes = Vec::with_capacity(opened.len());
+    for (lane, connection) in opened.into_iter().enumerate() {
+        let alarm = (plan.pace != Pace::Closed).then(Alarm::new).transpose()?;
+        lanes.push((connection, Workload::new(plan, lane as u64), alarm));
+    }
     let start = Instant::now();
     let begin = start + plan.warmup;
     let shared = Arc::new(Shared {
@@ -151,20 +157,20 @@ pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outco
     }));
     let tasks = tokio::task::LocalSet::new();
     let mut running = tokio::task::JoinSet::new();
-    for (lane, connection) in opened.into_iter().enumerate() {
+    for (lane, (connection, workload, alarm)) in lanes.into_iter().enumerate() {
         let run = Run {
             connection: Some(connection),
             plan: plan.clone(),
             lane,
-            workload: Workload::new(plan, lane as u64),
+            workload,
             history: book.clone().map(History::new),
             shared: shared.clone(),
             measured: measured.clone(),
             pending: Vec::new(),
             schedule: match plan.pace {
                 Pace::Closed => None,
-                Pace::Open { rate } => Some(Schedule {
-                    alarm: Alarm::new()?,
+                Pace::Open { rate } => alarm.map(|alarm| Schedule {
+                    alarm,
                     next: start + Duration::from_secs_f64(lane as f64 / rate),
                     every: Duration::from_secs_f64(plan.connections as f64 / rate),
                     backlog: VecDeque::new(),
