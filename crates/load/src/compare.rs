@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::cluster::{Cluster, Contender, OTHER_BUILD};
+use crate::cluster::{Cluster, Contender};
 use crate::experiments::{experiment, settle};
 use crate::memory;
 use crate::results::{Figure, Results};
@@ -50,6 +50,8 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
         .collect();
     let names = options.contenders.iter().map(|contender| contender.name.clone()).collect();
     let mut results = Results::new(names);
+    // etcd keeps working long after a load. Synod soon falls idle, and a pause would cost it an election in each turn.
+    let pauses = results.has_etcd();
     let mut by_cluster: BTreeMap<(bool, usize), Vec<&Row>> = BTreeMap::new();
     for row in &wanted {
         by_cluster.entry((row.has_tls, row.members)).or_default().push(row);
@@ -76,7 +78,7 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
                         Some(cluster) => cluster,
                         None => start(&options.contenders[at], row, &options.folder).await?,
                     };
-                    match take_turn(&mut cluster, row, options, best_etcd_put).await {
+                    match take_turn(&mut cluster, row, options, pauses, best_etcd_put).await {
                         Ok(figures) => {
                             if name.starts_with("etcd") && row.name == "put" {
                                 best_etcd_put = figures[0].value.max(best_etcd_put);
@@ -113,10 +115,9 @@ async fn take_turn(
     cluster: &mut Cluster,
     row: &Row,
     options: &Options,
+    pauses: bool,
     etcd_put: f64,
 ) -> Result<Vec<Figure>> {
-    // etcd keeps working long after a load. Synod soon falls idle, and a pause would cost it an election in each turn.
-    let pauses = options.contenders[1..].iter().any(|other| !other.name.starts_with(OTHER_BUILD));
     if pauses {
         cluster.resume().await?;
         settle(cluster).await?;

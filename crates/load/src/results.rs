@@ -85,8 +85,14 @@ impl Results {
         figure.ratio(|at| !self.has_etcd() || !self.is_build(at))
     }
 
-    fn has_etcd(&self) -> bool {
+    /// Whether an etcd is among the servers.
+    pub(crate) fn has_etcd(&self) -> bool {
         (1..self.contenders.len()).any(|at| !self.is_build(at))
+    }
+
+    /// The goal of a figure's ratio; goals are about etcd.
+    fn goal(&self, row: &str, figure: &Measured) -> Option<f64> {
+        goal(row, figure.figure).filter(|_| self.has_etcd())
     }
 
     /// A Markdown table of medians with their range, the ratio of Synod to the best etcd, and the goal if there is one.
@@ -113,7 +119,7 @@ impl Results {
                     };
                 }
                 let ratio = self.ratio(figure);
-                let goal = goal(row, figure.figure).filter(|_| self.has_etcd());
+                let goal = self.goal(row, figure);
                 let judged = match figure.figure {
                     WITH_BY_WITHOUT => median(&figure.of(0)),
                     _ => ratio,
@@ -183,7 +189,7 @@ impl Results {
                     json!({
                         "row": row, "figure": figure.figure, "unit": figure.unit, "values": by, "ratio": self.ratio(figure),
                         "ratio_to_other_builds": figure.ratio(|at| self.is_build(at)),
-                        "paired": paired, "goal": goal(row, figure.figure),
+                        "paired": paired, "goal": self.goal(row, figure),
                     })
                 })
             })
@@ -256,6 +262,7 @@ mod tests {
         }
         assert!(results.markdown().ends_with("| put | rate | 2.000 | – | 2 |\n"), "{}", results.markdown());
         assert!(!results.markdown().contains("missed"), "the goals are about etcd");
+        assert_eq!(results.json()["rows"][0]["goal"], Value::Null);
         let paired = json!({ "other: before": { "median": 2.0, "interval": null, "pairs": 2 } });
         assert_eq!(results.json()["rows"][0]["paired"], paired);
     }
