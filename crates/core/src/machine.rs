@@ -25,6 +25,11 @@ pub trait Machine {
     /// touch: loads overlap when they are issued together. The hint has no visible effect.
     fn expect(&mut self, _commands: &[Command]) {}
 
+    /// Whether a command is known to be a single write, so that its length says little about the work of applying it.
+    fn is_one_write(_command: &Command) -> bool {
+        false
+    }
+
     /// Applies one command, delivered at `at`. Only [`Audience::Client`] needs the reply; for
     /// [`Audience::None`] the machine may skip all work that does not change its state.
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Self::Reply;

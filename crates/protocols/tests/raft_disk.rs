@@ -248,8 +248,7 @@ fn propose(bench: &mut Bench) {
     bench.step(Input::Propose(batch));
 }
 
-/// However long a snapshot takes to write, proposals go on once its checkpoint is begun. Some entries stay for a peer
-/// that may get the snapshot.
+/// However long a snapshot takes to write, proposals go on once its checkpoint is begun.
 #[test]
 fn a_slow_snapshot_stops_no_proposals() {
     let mut bench = alone(Options { log_bytes_max: 10_000, backlog_bytes_max: 160_000, ..options() });
@@ -265,12 +264,43 @@ fn a_slow_snapshot_stops_no_proposals() {
     bench.raft.checkpoint_begun();
     decide(&mut bench);
     assert_eq!(bench.out.answers.len(), 0, "nothing is refused");
-    assert!((300..420).contains(&kept(&bench)), "{} entries of about 100 bytes in 40,000", kept(&bench));
+    assert!(kept(&bench) < 110, "{} entries of about 100 bytes in 10,000", kept(&bench));
     // That snapshot fails, and the next one has no checkpoint in advance: its entries all stay.
     let at = bench.raft.status().decided;
     bench.step(Input::Freezing(at));
     decide(&mut bench);
     assert!(kept(&bench) as u64 >= bench.raft.status().decided.0 - at.0 && kept(&bench) > 1000);
+}
+
+/// Entries above a snapshot that is written for a lagging peer stay, up to four times the usual limit.
+#[test]
+fn a_peer_can_continue_from_the_snapshot_that_it_wanted() {
+    let options = Options { log_bytes_max: 10_000, backlog_bytes_max: 160_000, ..options() };
+    let mut bench = Bench::with(options, Recovered::default());
+    bench.step(Input::Durable(bench.out.written()));
+    bench.now = Time(10_000_000_000);
+    bench.step(Input::Timeout);
+    let term = Term(1);
+    for purpose in [Purpose::Probe, Purpose::Election] {
+        bench.hear(2, Message::Vote { term, purpose, granted: true });
+        bench.step(Input::Durable(bench.out.written()));
+    }
+    let decide = |bench: &mut Bench, count| {
+        for _ in 0..count {
+            let matched = bench.raft.status().decided.next();
+            propose(bench);
+            bench.step(Input::Durable(bench.out.written()));
+            bench.hear(2, Message::Appended { term, matched });
+        }
+    };
+    decide(&mut bench, 500);
+    let (sent, nothing) = (bench.now, Index::ZERO);
+    bench.hear(3, Message::HeartbeatAck { term, round: 0, sent, received: nothing, durable: nothing });
+    bench.step(Input::Freezing(bench.raft.status().decided));
+    assert!(bench.raft.checkpoint_ahead(&mut Vec::new()));
+    bench.raft.checkpoint_begun();
+    decide(&mut bench, 1000);
+    assert!((300..420).contains(&kept(&bench)), "{} entries of about 100 bytes in 40,000", kept(&bench));
 }
 
 /// A leader keeps delivered entries only up to its limit, and accepts no more once undroppable ones reach the

@@ -5,12 +5,13 @@
 //! also reach a multiple of the last snapshot's size. So snapshots write at most a constant factor of what
 //! clients wrote.
 //!
-//! A long value takes the same time to read at a restart from the log as from a snapshot. So a long command
-//! counts only in part: otherwise a store of long values would be written twice without a gain.
+//! A long value takes the same time to read at a restart from the log as from a snapshot. So a long write
+//! counts only in part: otherwise a store of long values would be written twice without a gain. A command that
+//! may hold many writes counts fully.
 
-use synod_core::{Batch, Index, batch_bytes};
+use synod_core::{Batch, Command, Index, batch_bytes};
 
-/// So many bytes of a command count fully towards [`CompactionPolicy::bytes_min`].
+/// So many bytes of a single write count fully towards [`CompactionPolicy::bytes_min`].
 const WHOLE_BYTES_MAX: usize = 1 << 10;
 /// Beyond those, one byte in so many counts, so that the log's size stays bounded.
 const LONG_BYTES_PER_BYTE: usize = 8;
@@ -20,7 +21,7 @@ const LONG_BYTES_PER_BYTE: usize = 8;
 pub struct CompactionPolicy {
     /// At least this many deliveries since the last snapshot (etcd's `--snapshot-count`).
     pub deliveries_min: u64,
-    /// At least this many bytes of batches since the last snapshot, long commands counted in part.
+    /// At least this many bytes of batches since the last snapshot, long writes counted in part.
     pub bytes_min: u64,
     /// The bytes must also reach this multiple of the last snapshot's size. A higher factor writes the state
     /// less often, and leaves more log to replay at a restart.
@@ -50,10 +51,13 @@ impl Growth {
     }
 
     /// Counts an applied batch.
-    pub(crate) fn applied(&mut self, batch: &Batch) {
+    pub(crate) fn applied(&mut self, batch: &Batch, is_one_write: impl Fn(&Command) -> bool) {
         let bytes = batch_bytes(batch);
-        let long =
-            batch.iter().map(|command| command.payload.len().saturating_sub(WHOLE_BYTES_MAX)).sum::<usize>();
+        let long = batch
+            .iter()
+            .filter(|command| command.payload.len() > WHOLE_BYTES_MAX && is_one_write(command))
+            .map(|command| command.payload.len() - WHOLE_BYTES_MAX)
+            .sum::<usize>();
         self.bytes += bytes as u64;
         self.replayed += (bytes - long + long / LONG_BYTES_PER_BYTE) as u64;
     }
@@ -82,27 +86,27 @@ impl Growth {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use synod_core::{Command, CommandId, NodeId};
+    use synod_core::{CommandId, NodeId};
 
     use super::*;
 
-    /// How many commands of this length are applied before a snapshot is due.
-    fn commands_until_due(payload_bytes: usize) -> u64 {
+    /// The MiB of commands of this length that are applied before a snapshot is due.
+    fn mib_until_due(payload_bytes: usize, is_one_write: bool) -> u64 {
         let id = CommandId { origin: NodeId(1), number: 1 };
         let batch: Batch = [Command { id, payload: Bytes::from(vec![0; payload_bytes]) }].into();
         let mut growth = Growth::new(CompactionPolicy { deliveries_min: 1, ..CompactionPolicy::default() });
         let due = (1..).find(|at| {
-            growth.applied(&batch);
+            growth.applied(&batch, |_| is_one_write);
             growth.is_due(Index(*at))
         });
-        due.expect("some day it is due")
+        (due.expect("some day it is due") * payload_bytes as u64) >> 20
     }
 
-    /// Short commands trigger a snapshot by their bytes; long ones later, but before the log fills a disk.
+    /// Short writes and transactions trigger a snapshot by their bytes; long writes later, but before the log fills a disk.
     #[test]
-    fn long_commands_ask_for_fewer_snapshots() {
-        let logged_mib = |payload_bytes| (commands_until_due(payload_bytes) * payload_bytes as u64) >> 20;
+    fn long_writes_ask_for_fewer_snapshots() {
         let lengths = [256, 1 << 10, 4 << 10, 64 << 10, 1 << 20];
-        assert_eq!(lengths.map(logged_mib), [46, 58, 174, 456, 509]);
+        assert_eq!(lengths.map(|bytes| mib_until_due(bytes, true)), [46, 58, 174, 456, 509]);
+        assert_eq!(lengths.map(|bytes| mib_until_due(bytes, false)), [46, 58, 62, 63, 64]);
     }
 }

@@ -427,6 +427,10 @@ impl Machine for Audited {
         self.store.expect(commands);
     }
 
+    fn is_one_write(command: &Command) -> bool {
+        Store::is_one_write(command)
+    }
+
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Said {
         let reply = self.store.apply_command(at, command, audience);
         self.audit(at, command);

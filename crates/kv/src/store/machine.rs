@@ -23,6 +23,10 @@ impl Machine for Store {
         }
     }
 
+    fn is_one_write(command: &Command) -> bool {
+        Op::key_of(&command.payload).is_some()
+    }
+
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
         self.apply_command(at, command, audience)
     }

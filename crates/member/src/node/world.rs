@@ -60,6 +60,10 @@ impl Machine for SharedMachine {
         self.store.write().expect(commands);
     }
 
+    fn is_one_write(command: &Command) -> bool {
+        Store::is_one_write(command)
+    }
+
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
         self.store.write().apply(at, command, audience)
     }

@@ -1,8 +1,9 @@
 //! Log compaction: which entries stay in memory once a snapshot covers them.
 //!
 //! The replica layer owns the state machine and its snapshots. Delivered entries stay in memory for lagging
-//! peers, up to `log_bytes_max`. Entries after a snapshot that is being written or sent stay up to four times
-//! that limit. All of them stay if the next checkpoint needs them, because it was not taken in advance.
+//! peers, up to `log_bytes_max`. Entries after a snapshot that is being written or sent for a peer stay up to
+//! four times that limit. Unless its checkpoint was taken in advance, all entries after a snapshot that is being
+//! written stay, because the checkpoint needs them.
 
 use synod_core::{Index, Output, Protocol, SnapshotRef};
 

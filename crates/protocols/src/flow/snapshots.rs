@@ -140,7 +140,7 @@ impl<E: SnapshotEnd> Snapshots<E> {
     /// The position up to which entries may be dropped from memory, if everything up to `delivered` was
     /// delivered. `surplus` returns the oldest entries that exceed a size, up to a limit. Entries stay up to four
     /// times the budget after a snapshot that a peer may continue from: the newest if it `is_awaited`, and the one
-    /// that is being written.
+    /// that is being written if a peer wants one.
     pub(crate) fn droppable(
         &self,
         budget: usize,
@@ -156,7 +156,8 @@ impl<E: SnapshotEnd> Snapshots<E> {
         if let Some(at) = frozen.filter(|_| !self.is_ahead) {
             limit = limit.min(at);
         }
-        if let Some(at) = frozen.into_iter().chain(is_awaited.then_some(self.newest)).min() {
+        let for_peers = [frozen.filter(|_| self.is_wanted), is_awaited.then_some(self.newest)];
+        if let Some(at) = for_peers.into_iter().flatten().min() {
             limit = limit.min(at.max(surplus(budget.saturating_mul(4), limit)));
         }
         surplus(budget, limit)

@@ -479,7 +479,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     fn apply<W: World<P, M>>(&mut self, at: Index, batch: &Batch, world: &mut W) {
-        self.snapshots.growth.applied(batch);
+        self.snapshots.growth.applied(batch, M::is_one_write);
         for commands in batch.chunks(EXPECTED) {
             self.machine.expect(commands);
             for command in commands {

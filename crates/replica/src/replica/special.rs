@@ -84,7 +84,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     fn apply_stamped<W: World<P, M>>(&mut self, at: Index, stamp: Stamp, batch: &Batch, world: &mut W) {
-        self.snapshots.growth.applied(batch);
+        self.snapshots.growth.applied(batch, M::is_one_write);
         for (place, command) in batch.iter().enumerate() {
             let stamp = stamp.of_command(place);
             if command.id.origin == self.id {
