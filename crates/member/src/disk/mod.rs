@@ -1,7 +1,7 @@
 //! The member's disk threads: one owns the log, one writes snapshots.
 //!
 //! The log's thread takes everything queued, encodes it, and makes it durable with one write and one sync (group
-//! commit). Then it sends the messages that had to wait for that, and reports the durable position to the node. One
+//! commit). Then it reports the durable position to the node, and sends the messages that had to wait for that. One
 //! sync is in flight at a time, and records that arrive meanwhile form the next batch. Snapshots have their own thread,
 //! so that a sync never waits for one.
 //!
@@ -36,6 +36,9 @@ const IDLE: Duration = Duration::from_millis(300);
 /// this niceness leaves the thread a quarter of a contended core.
 const SAVER_NICENESS: i32 = 5;
 
+/// Sends a message that has waited for the disk.
+type Promised = Box<dyn FnOnce() + Send>;
+
 /// A job for the log's thread.
 enum LogJob<R> {
     Append {
@@ -53,7 +56,7 @@ enum LogJob<R> {
         records: Vec<R>,
     },
     /// Runs once everything before it is durable.
-    Then(Box<dyn FnOnce() + Send>),
+    Then(Promised),
 }
 
 /// A job for the snapshot thread.
@@ -298,7 +301,7 @@ impl<R: Wire, F> LogKeeper<R, F> {
                     reached = Some(upto);
                     if self.log.pending_bytes() >= UNSYNCED_BYTES_MAX {
                         self.sync()?;
-                        self.reached(upto);
+                        self.reached(upto, std::mem::take(&mut promised));
                         reached = None;
                     }
                 }
@@ -307,28 +310,38 @@ impl<R: Wire, F> LogKeeper<R, F> {
                     let superseded = self.log.checkpoint(at, &records)?;
                     self.snapshots.push(SnapshotJob::Remove(superseded));
                     self.measure();
-                    self.durable = upto;
-                    self.applied.durable(upto, self.log.next_sequence());
+                    self.note_durable(upto);
                     self.report(Notice::Checkpointed(at, upto));
                     reached = None;
                 }
             }
         }
-        if reached.is_some() {
-            self.sync()?;
-        }
-        promised.into_iter().for_each(|what| what());
-        if let Some(upto) = reached {
-            self.reached(upto);
+        match reached {
+            Some(upto) => {
+                self.sync()?;
+                self.reached(upto, promised);
+            }
+            None => promised.into_iter().for_each(|send| send()),
         }
         Ok(())
     }
 
-    /// Every record up to `upto` is durable.
-    fn reached(&mut self, upto: Lsn) {
+    /// Every record up to `upto` is durable. The node hears it before the messages leave: otherwise their answers could
+    /// overtake the report, and elect a candidate that does not know its own vote to be durable.
+    fn reached(&mut self, upto: Lsn, promised: Vec<Promised>) {
+        if promised.is_empty() {
+            self.note_durable(upto);
+            return self.inbox.durable(upto);
+        }
+        self.inbox.durable(upto);
+        promised.into_iter().for_each(|send| send());
+        // Last, as it may write a file.
+        self.note_durable(upto);
+    }
+
+    fn note_durable(&mut self, upto: Lsn) {
         self.durable = upto;
         self.applied.durable(upto, self.log.next_sequence());
-        self.inbox.durable(upto);
     }
 
     fn sync(&mut self) -> Result<(), LogError> {

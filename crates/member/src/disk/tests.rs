@@ -101,6 +101,19 @@ fn messages_wait_for_the_disk() {
     assert!(said.recv().is_err(), "dropped unsaid");
 }
 
+/// The answer to a message that waited for records cannot reach the node before the report that they are durable.
+#[test]
+fn the_node_hears_before_the_peers() {
+    let (mut threads, inbox) = start(&Arc::new(MemoryDisk::new()));
+    threads.append(vec![1], Lsn(1));
+    let answered = inbox.clone();
+    threads.then(move || drop(answered.push(Event::Peer(NodeId(2), Vec::new()))));
+    threads.finish();
+    let mut events = Vec::new();
+    inbox.drain(&mut events);
+    assert!(matches!(events[..], [Event::Disk(Notice::Durable(Lsn(1))), Event::Peer(..)]));
+}
+
 /// A peer's snapshot is installed once it is complete with a valid checksum, and refused otherwise.
 #[test]
 fn pieces_become_a_snapshot() {
