@@ -294,8 +294,7 @@ fn a_peer_can_continue_from_the_snapshot_that_it_wanted() {
         }
     };
     decide(&mut bench, 500);
-    let (sent, nothing) = (bench.now, Index::ZERO);
-    bench.hear(3, Message::HeartbeatAck { term, round: 0, sent, received: nothing, durable: nothing });
+    bench.hear(3, Message::Appended { term, matched: Index(1) });
     bench.step(Input::Freezing(bench.raft.status().decided));
     assert!(bench.raft.checkpoint_ahead(&mut Vec::new()));
     bench.raft.checkpoint_begun();
