@@ -330,6 +330,7 @@ impl<R: Wire, F> LogKeeper<R, F> {
     /// overtake the report, and elect a candidate that does not know its own vote to be durable.
     fn reached(&mut self, upto: Lsn, promised: Vec<Promised>) {
         if promised.is_empty() {
+            // No message waits, so the note for a restart is ready before the node answers clients.
             self.note_durable(upto);
             return self.inbox.durable(upto);
         }
