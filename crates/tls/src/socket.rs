@@ -218,7 +218,7 @@ impl AsyncWrite for Socket {
     }
 }
 
-/// A connection after its handshake.
+/// A connection after its handshake. What is written may stay here until a flush, even the first few bytes.
 #[derive(Debug)]
 pub struct TlsStream(pub(crate) tokio_rustls::TlsStream<Socket>);
 

@@ -67,17 +67,26 @@ async fn pair(
     tokio::join!(accepting, connecting)
 }
 
+async fn say(stream: &mut TlsStream, words: &[u8]) {
+    stream.write_all(words).await.expect("written");
+    stream.flush().await.expect("sent");
+}
+
 /// Both sides hear one another, through streams and through a pipe that two threads write to.
 #[tokio::test]
 async fn both_sides_are_heard() {
+    tokio::time::timeout(PATIENCE, converse()).await.expect("each side hears the other in time");
+}
+
+async fn converse() {
     let sides = Sides::new();
     let (server, client) = pair(&sides.server(true), &sides.client(true), "localhost").await;
     let (mut server, mut client) = (server.expect("accepted"), client.expect("connected"));
     assert_eq!(server.hosts().expect("a certificate").0, ["localhost"]);
-    client.write_all(b"hello").await.expect("written");
+    say(&mut client, b"hello").await;
     let mut heard = [0; 5];
     server.read_exact(&mut heard).await.expect("read");
-    server.write_all(b"welcome").await.expect("written");
+    say(&mut server, b"welcome").await;
     let mut heard = BytesMut::new();
     while heard.len() < 7 {
         assert!(client.read_buf(&mut heard).await.expect("read") > 0);
@@ -99,7 +108,7 @@ async fn both_sides_are_heard() {
     server.read_exact(&mut much).await.expect("all of it");
     assert!(much.iter().all(|byte| *byte == 7));
     work.join().expect("no panic");
-    server.write_all(b"thanks").await.expect("written");
+    say(&mut server, b"thanks").await;
     let mut heard = BytesMut::new();
     while heard.len() < 6 {
         assert!(pipe.read(&mut heard).await.expect("read") > 0);
