@@ -6,6 +6,7 @@
 
 use std::cell::Cell;
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Condvar, LazyLock, Mutex, PoisonError};
 
 use tokio::sync::oneshot;
@@ -71,6 +72,15 @@ pub fn drop_later<T: Send + 'static>(last: T) {
     POOL.take(Box::new(move || drop(last)));
 }
 
+/// Whether small pieces of work wait or run. They have a lower priority, so a thread that polls takes their processor.
+#[must_use]
+pub fn has_short_work() -> bool {
+    UNFINISHED.load(Relaxed) > 0
+}
+
+/// The pieces of work that the pool has taken and not finished.
+static UNFINISHED: AtomicUsize = AtomicUsize::new(0);
+
 type Work = Box<dyn FnOnce() + Send>;
 
 /// The pool for small pieces of work, shared by all members of this process.
@@ -98,6 +108,7 @@ impl Pool {
         if !self.has_threads {
             return work();
         }
+        UNFINISHED.fetch_add(1, Relaxed);
         self.queue.lock().unwrap_or_else(PoisonError::into_inner).push_back(work);
         self.ready.notify_one();
     }
@@ -110,6 +121,7 @@ impl Pool {
             let work = waiting.unwrap_or_else(PoisonError::into_inner).pop_front();
             // The panic hook has reported the panic, and the receiver sees a closed channel.
             let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work.map(|work| work())));
+            UNFINISHED.fetch_sub(1, Relaxed);
         }
     }
 }
@@ -140,5 +152,6 @@ mod tests {
             assert!(bad.await.is_err());
         }
         assert_eq!(run_if_large(AT_ONCE_BYTES + 1, || 7).await, Ok(7));
+        assert_eq!(run_short(has_short_work).await, Ok(true));
     }
 }

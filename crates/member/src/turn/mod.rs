@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use synod_core::{Command, CommandId, Machine, NodeId, Order, ReadId, Role, Status, Time, Wire};
 use synod_front::backend::Standing;
+use synod_front::background;
 use synod_front::outcome::{Cause, Failure};
 use synod_kv::op::Op;
 use synod_replica::{Opening, Replica};
@@ -156,7 +157,7 @@ impl<P: Served> Turn<P> {
             && now.since(past.asked_at) < AWAKE_MAX;
         let question =
             past.reads && past.gap < AWAKE_MAX && !past.waits && now.since(past.answered_at) < AWAKE_MAX;
-        fence || question
+        (fence || question) && !background::has_short_work()
     }
 
     /// Sends messages of low priority, unless the next client request is expected to take them along.
