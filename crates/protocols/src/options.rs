@@ -137,9 +137,9 @@ macro_rules! leader_options {
                 /// Delivered entries stay in memory, for peers that lag, up to this many bytes. A peer that needs
                 /// older ones gets a snapshot.
                 log_bytes_max: usize = 16 << 20,
-                /// The size of entries that must not be dropped yet (not decided or, except with Raft, above a
-                /// snapshot that is being written). Past it a leader refuses proposals as busy, and at twice as much a
-                /// follower ignores new entries, which are then sent again. At least twice `log_bytes_max`.
+                /// The size of entries that must not be dropped yet, such as undecided ones. Past it a leader refuses
+                /// proposals as busy, and at twice as much a follower ignores new entries, which are then sent again.
+                /// At least twice `log_bytes_max`.
                 backlog_bytes_max: usize = 256 << 20,
                 /// A leader steps down if its own records have not become durable for so long, and a replica in this
                 /// state seeks no election until its disk makes progress again.

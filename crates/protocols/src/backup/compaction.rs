@@ -42,6 +42,12 @@ impl PrimaryBackup {
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
         let base = self.log.base();
         self.snapshots.check_base(base.index);
+        // While the log does not reach the snapshot's end, its own base serves: more records, the same replica.
+        self.write_above(self.snapshots.saved().copied().unwrap_or(base), records);
+    }
+
+    /// Appends the records that rebuild this replica above that position.
+    pub(super) fn write_above(&self, last: Position, records: &mut Vec<Record>) {
         records.push(Record::Life(self.clients.life.number));
         if self.view.number > ViewNumber(0) {
             records.push(Record::View(self.view.clone()));
@@ -52,8 +58,6 @@ impl PrimaryBackup {
         if self.register.promised.round > 0 {
             records.push(Record::Promised(self.register.promised));
         }
-        // While the log does not reach the snapshot's end, its own base serves: more records, the same replica.
-        let last = self.snapshots.saved().copied().unwrap_or(base);
         if last.index > Index::ZERO {
             records.push(Record::Base(last));
         }

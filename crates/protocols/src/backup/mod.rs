@@ -78,7 +78,7 @@ use synod_core::{Index, Lsn, NodeId, Output, Protocol, Rng, Status, Time};
 
 use crate::flow::{
     Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _, Log, Requests as _,
-    Sent, Snapshots,
+    Sent, Snapshots, checkpoints_ahead,
 };
 use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
@@ -146,6 +146,7 @@ enum Part {
 impl Protocol for PrimaryBackup {
     opens!(Message);
     steps!(Message);
+    checkpoints_ahead!();
 
     fn deadline(&self) -> Option<Time> {
         let proposal = self.proposal.as_ref().map(Proposal::deadline);

@@ -113,3 +113,18 @@ macro_rules! compacts {
 }
 
 pub(crate) use compacts;
+
+/// The methods of [`Protocol`] for checkpoints in advance, for a replica with `write_above(end, records)`.
+macro_rules! checkpoints_ahead {
+    () => {
+        fn checkpoint_ahead(&self, records: &mut Vec<Record>) -> bool {
+            self.snapshots.freezing().cloned().map(|end| self.write_above(end, records)).is_some()
+        }
+
+        fn checkpoint_begun(&mut self) {
+            self.snapshots.checkpoint_begun();
+        }
+    };
+}
+
+pub(crate) use checkpoints_ahead;

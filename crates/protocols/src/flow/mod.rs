@@ -24,7 +24,7 @@ mod value;
 
 pub use ballot::Ballot;
 pub(crate) use clients::{Requests, request_messages};
-pub(crate) use compaction::{Compacting, compacts};
+pub(crate) use compaction::{Compacting, checkpoints_ahead, compacts};
 pub(crate) use configurations::Configurations;
 pub(crate) use disk::Disk;
 pub(crate) use install::InstallsSnapshots;

@@ -85,14 +85,15 @@ impl MultiPaxos {
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
         let base = self.slots.base();
         self.snapshots.check_base(base);
+        // While the snapshot's end is not known to be decided, the base serves: more records, the same replica.
+        let own = || Covered { at: base, members: self.slots.configurations().at(base).clone() };
+        self.write_above(self.snapshots.saved().cloned().unwrap_or_else(own), records);
+    }
+
+    /// Appends the records that rebuild this replica above that slot.
+    pub(super) fn write_above(&self, Covered { at, members }: Covered, records: &mut Vec<Record>) {
         records.push(Record::Life(self.clients.life.number));
         records.push(Record::Promised(self.promised));
-        // While the snapshot's end is not known to be decided, the base serves: more records, the same replica.
-        let Covered { at, members } = self
-            .snapshots
-            .saved()
-            .cloned()
-            .unwrap_or_else(|| Covered { at: base, members: self.slots.configurations().at(base).clone() });
         if at > Index::ZERO {
             records.push(Record::Base { at, members });
         }

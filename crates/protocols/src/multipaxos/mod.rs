@@ -66,7 +66,7 @@ use synod_core::{Index, Lsn, NodeId, Output, Protocol, Rng, Status, Time};
 
 use crate::flow::{
     Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _, Requests as _,
-    Snapshots, TransfersLeadership as _,
+    Snapshots, TransfersLeadership as _, checkpoints_ahead,
 };
 use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
@@ -139,6 +139,7 @@ enum Part {
 impl Protocol for MultiPaxos {
     opens!(Message);
     steps!(Message);
+    checkpoints_ahead!();
 
     fn deadline(&self) -> Option<Time> {
         self.next_timeout()

@@ -121,9 +121,17 @@ impl Paxos {
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
         let base = self.slots.base();
         self.snapshots.check_base(base);
-        records.push(Record::Life(self.life.number));
         // While the snapshot's end is unknown, this replica's own base serves: more records, the same replica.
-        let at = self.snapshots.saved().map_or(base, |saved| saved.at);
+        self.write_above_slot(self.snapshots.saved().map_or(base, |saved| saved.at), records);
+    }
+
+    /// Appends the records that rebuild this replica above a snapshot with that end.
+    pub(super) fn write_above(&self, end: Covered, records: &mut Vec<Record>) {
+        self.write_above_slot(end.at, records);
+    }
+
+    fn write_above_slot(&self, at: Index, records: &mut Vec<Record>) {
+        records.push(Record::Life(self.life.number));
         records.push(self.base_record(at));
         for (slot, held) in self.slots.from(at.next()) {
             if let Some(value) = &held.chosen {

@@ -54,7 +54,7 @@ use synod_core::{
     Batch, Index, Lsn, NodeId, Output, Peer, Protocol, ReadId, Refusal, Rng, Role, Status, Time,
 };
 
-use crate::flow::{Compacting as _, Snapshots};
+use crate::flow::{Compacting as _, Snapshots, checkpoints_ahead};
 use crate::opening::{Life, opens, steps};
 pub use crate::options::OptionsError;
 use acceptor::Votes;
@@ -108,6 +108,7 @@ pub struct Paxos {
 impl Protocol for Paxos {
     opens!(Message);
     steps!(Message);
+    checkpoints_ahead!();
 
     fn deadline(&self) -> Option<Time> {
         let learning = self.learning_deadline();

@@ -56,7 +56,7 @@ use synod_core::{Index, Lsn, NodeId, Output, Protocol, Rng, Status, Time};
 
 use crate::flow::{
     Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _, Leadership,
-    Progress, Requests as _, Sent, Snapshots, TransfersLeadership as _,
+    Progress, Requests as _, Sent, Snapshots, TransfersLeadership as _, checkpoints_ahead,
 };
 use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
@@ -122,17 +122,10 @@ type Leading = Leadership<Progress>;
 impl Protocol for Raft {
     opens!(Message);
     steps!(Message);
+    checkpoints_ahead!();
 
     fn deadline(&self) -> Option<Time> {
         self.next_timeout()
-    }
-
-    fn checkpoint_ahead(&self, records: &mut Vec<Record>) -> bool {
-        self.snapshots.freezing().cloned().map(|covered| self.write_above(covered, records)).is_some()
-    }
-
-    fn checkpoint_begun(&mut self) {
-        self.snapshots.checkpoint_begun();
     }
 
     fn awaits_disk(&self) -> bool {
