@@ -107,11 +107,15 @@ impl PrimaryBackup {
     fn stray(&mut self, primary: NodeId, index: Index, out: &mut Output<Self>) {
         if self.may_stray() {
             self.strays_at = Some(self.strays_at.map_or(index, |known| known.min(index)));
-            let (view, delivered) = (self.view.number, self.delivered);
-            // A request promises nothing.
-            out.send_early(primary, Message::Diverged { view, delivered });
+            self.ask_for_later_state(primary, out);
         }
         // Otherwise the primary contradicts a decision, and is ignored.
+    }
+
+    /// Asks for a snapshot beyond what this replica has applied.
+    fn ask_for_later_state(&self, primary: NodeId, out: &mut Output<Self>) {
+        // A request promises nothing.
+        out.send_early(primary, Message::Diverged { view: self.view.number, delivered: self.delivered });
     }
 
     /// Acknowledges the entries of all messages since the last flush.
@@ -190,7 +194,12 @@ impl PrimaryBackup {
         let strays = self.may_stray() && self.verified < self.delivered;
         if strays {
             if last.index <= self.delivered {
-                return; // Positions never go back.
+                // Positions never go back. Without a word the primary would send the same snapshot for ever.
+                match agrees {
+                    true => self.verified = self.verified.max(last.index),
+                    false => self.ask_for_later_state(from, out),
+                }
+                return;
             }
         } else {
             let needed = if self.lacks_snapshot() { self.log.base().index } else { self.decided.next() };

@@ -270,8 +270,10 @@ impl PrimaryBackup {
         if view != self.view.number || !self.may_stray() {
             return;
         }
+        // A snapshot on its way is the answer, if it reaches far enough.
+        let reaches = self.snapshots.newest() > delivered;
         if let Some(peer) = self.heard_in(from, view)
-            && peer.snapshot.is_none()
+            && !(peer.snapshot.is_some() && reaches)
         {
             peer.stray(delivered);
         }
