@@ -93,8 +93,9 @@ fn what_broke_once_stays_whole() {
         // the same position; a peer's replaced the one that the log stood on.
         CausalFamily: 1135 1778 5648 4618,
         // An isolated replica raised the view above the others'; an isolated primary followed itself; an
-        // overloaded backup caught up step by step; a backup was sent a snapshot before its own state for ever.
-        BackupFamily: 6685 7926 3733 152,
+        // overloaded backup caught up step by step; a backup was sent a snapshot before its own state for ever;
+        // a backup that had accepted the next view confirmed the old primary again.
+        BackupFamily: 6685 7926 3733 152 2496 4725,
         // Choices that memory had discarded were missing from the checkpoint.
         PaxosFamily: 3921,
         // A mark that was never written; a misdirected one; a reply to an old term's round; a snapshot from

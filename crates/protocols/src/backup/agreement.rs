@@ -29,6 +29,16 @@ pub(super) struct Register {
     pub(super) lsn: Lsn,
 }
 
+impl Register {
+    /// The promised ballot, if this acceptor may have helped another replica to replace `primary`.
+    pub(super) fn rival_of(&self, primary: NodeId) -> Option<Ballot> {
+        let has_promised = self.promised.round > 0 && self.promised.node != primary;
+        // An accepted view may be decided, also if the primary has since got a promise for a higher ballot.
+        let has_accepted = self.accepted.as_ref().is_some_and(|(_, next)| next.primary != Some(primary));
+        (has_promised || has_accepted).then_some(self.promised)
+    }
+}
+
 /// A proposer's attempt.
 pub(super) struct Proposal {
     ballot: Ballot,

@@ -154,8 +154,7 @@ impl PrimaryBackup {
             true => self.verified.min(self.disk.durable_index()),
             false => Index::ZERO,
         };
-        let (received, promised) = (self.verified, self.register.promised);
-        let rival = (promised.round > 0 && promised.node != from).then_some(promised);
+        let (received, rival) = (self.verified, self.register.rival_of(from));
         // Early: it reports the state when the heartbeat arrived. This replica makes no conflicting promise
         // within its lease, which it keeps across a crash by waiting.
         out.send_early(from, Message::HeartbeatAck { view: number, round, sent, rival, received, durable });

@@ -199,7 +199,7 @@ messages! {
             round: u64,
             /// As in the heartbeat.
             sent: Time,
-            /// The ballot that it has promised to another proposer, if any; the reply then confirms nothing.
+            /// Its promised ballot, if it supports another proposer or primary; the reply then confirms nothing.
             rival: Option<Ballot>,
             /// The member's in-memory log matches the primary's up to here.
             received: Index,

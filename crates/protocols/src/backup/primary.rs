@@ -34,8 +34,7 @@ pub(super) struct Leading {
     pub(super) joining: BTreeSet<NodeId>,
     /// The decided position at the previous heartbeat.
     pub(super) decided_before: Index,
-    /// Whether a member has promised something to another proposer, and so confirms nothing before the next
-    /// view.
+    /// Whether a member supports another proposer or primary, and so confirms nothing before the next view.
     pub(super) contested: bool,
     /// A requested configuration.
     pub(super) change: Option<Arc<Members>>,
