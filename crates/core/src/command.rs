@@ -29,6 +29,15 @@ pub struct Command {
     pub payload: Bytes,
 }
 
+impl Command {
+    /// Its size for budgets: the payload's bytes plus a fixed overhead.
+    #[inline]
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.payload.len() + COMMAND_OVERHEAD
+    }
+}
+
 /// The unit of agreement: a Paxos value, a Raft entry, a PBFT request, a block's body, a causal message.
 ///
 /// Allocated once by the proposer, then shared by log, record, message and delivery. An empty batch is a
@@ -41,10 +50,10 @@ pub fn empty_batch() -> Batch {
     Arc::from([])
 }
 
-/// The size of a batch for budgets: its payload bytes plus a fixed overhead for each command.
+/// The size of a batch for budgets: that of its commands plus a fixed overhead.
 #[must_use]
 pub fn batch_bytes(batch: &Batch) -> usize {
-    batch.iter().map(|command| command.payload.len() + COMMAND_OVERHEAD).sum::<usize>() + COMMAND_OVERHEAD
+    batch.iter().map(Command::bytes).sum::<usize>() + COMMAND_OVERHEAD
 }
 
 /// The overhead of a command on top of its payload, in memory and roughly on the wire.

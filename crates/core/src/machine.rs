@@ -30,6 +30,11 @@ pub trait Machine {
         false
     }
 
+    /// The rough size of the overwritten values that the state still holds, and will drop later.
+    fn superseded_bytes(&self) -> u64 {
+        0
+    }
+
     /// Applies one command, delivered at `at`. Only [`Audience::Client`] needs the reply; for
     /// [`Audience::None`] the machine may skip all work that does not change its state.
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Self::Reply;

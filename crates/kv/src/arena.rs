@@ -115,7 +115,8 @@ impl Header {
 const CRC_BYTES: usize = 4;
 
 impl<'a> Record<'a> {
-    #[inline]
+    // Returned through memory, its fields stall the loads that copy them.
+    #[inline(always)]
     fn parse(bytes: &mut &'a [u8]) -> Option<Record<'a>> {
         let head = take_varint(bytes)?;
         let tombstone = head & 1 != 0;

@@ -41,6 +41,8 @@ pub(crate) struct Mvcc {
     digest: u64,
     /// By ascending revision.
     doomed: VecDeque<Garbage>,
+    /// The sum of their sizes.
+    doomed_bytes: u64,
     lookahead: Lookahead,
 }
 
@@ -77,6 +79,7 @@ impl Mvcc {
             size: 0,
             digest: 0,
             doomed: VecDeque::new(),
+            doomed_bytes: 0,
             lookahead: Lookahead::default(),
         }
     }
@@ -111,6 +114,7 @@ impl Mvcc {
             size: sum.size,
             digest: sum.digest,
             doomed: VecDeque::new(),
+            doomed_bytes: 0,
             lookahead: Lookahead::default(),
         };
         for (revision, accounts) in doomed {
@@ -138,6 +142,11 @@ impl Mvcc {
             }
         }
         sum
+    }
+
+    /// The size of the versions that later compactions will remove.
+    pub(crate) fn superseded_bytes(&self) -> u64 {
+        self.doomed_bytes
     }
 
     /// A hint that these keys are written next, in this order.
@@ -198,6 +207,7 @@ impl Mvcc {
     }
 
     fn note(&mut self, revision: i64, accounts: Accounts) {
+        self.doomed_bytes += accounts.size;
         let garbage = Garbage { revision, bytes: accounts.size, digest: accounts.digest };
         if self.doomed.back().is_none_or(|last| last.revision < revision) {
             return self.doomed.push_back(garbage);
@@ -220,6 +230,7 @@ impl Mvcc {
         let note = self.doomed.iter_mut().rev().find(|note| note.revision == revision);
         let note = note.expect("a tombstone's end was noted when it was written");
         note.bytes -= accounts.size;
+        self.doomed_bytes -= accounts.size;
         note.digest = note.digest.wrapping_sub(accounts.digest);
     }
 
@@ -229,6 +240,7 @@ impl Mvcc {
         self.view.compacted = revision;
         while let Some(note) = self.doomed.front().filter(|note| note.revision <= revision) {
             self.size -= note.bytes;
+            self.doomed_bytes -= note.bytes;
             self.digest = self.digest.wrapping_sub(note.digest);
             self.doomed.pop_front();
         }

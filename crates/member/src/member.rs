@@ -148,6 +148,7 @@ fn limits_of(settings: &Settings, place: usize) -> Limits {
             .snapshots
             .bytes
             .unwrap_or(default.bytes_min + (place % 3) as u64 * SNAPSHOT_TURN_BYTES),
+        counts_superseded: !settings.snapshots.is_set,
         ..default
     };
     Limits { compaction, ..Limits::default() }

@@ -5,6 +5,10 @@
 //! also reach a multiple of the last snapshot's size. So snapshots write at most a constant factor of what
 //! clients wrote.
 //!
+//! Overwritten values that wait for their compaction would only be copied from the log into the snapshot: that
+//! frees no disk space, and saves a restart little time. So those of single writes are added to the last
+//! snapshot's size, and the next snapshot follows their compaction.
+//!
 //! A long value takes the same time to read at a restart from the log as from a snapshot. So a long write
 //! counts only in part: otherwise a store of long values would be written twice without a gain. A command that
 //! may hold many writes counts fully.
@@ -26,11 +30,31 @@ pub struct CompactionPolicy {
     /// The bytes must also reach this multiple of the last snapshot's size. A higher factor writes the state
     /// less often, and leaves more log to replay at a restart.
     pub per_snapshot_byte: u64,
+    /// Whether overwritten values that the state still holds are added to that size.
+    pub counts_superseded: bool,
+}
+
+impl CompactionPolicy {
+    /// A snapshot after every so many deliveries, whatever their size.
+    #[must_use]
+    pub fn every(deliveries: u64) -> Self {
+        CompactionPolicy {
+            deliveries_min: deliveries,
+            bytes_min: 0,
+            per_snapshot_byte: 0,
+            counts_superseded: false,
+        }
+    }
 }
 
 impl Default for CompactionPolicy {
     fn default() -> Self {
-        CompactionPolicy { deliveries_min: 10_000, bytes_min: 64 << 20, per_snapshot_byte: 2 }
+        CompactionPolicy {
+            deliveries_min: 10_000,
+            bytes_min: 64 << 20,
+            per_snapshot_byte: 2,
+            counts_superseded: true,
+        }
     }
 }
 
@@ -42,22 +66,24 @@ pub(crate) struct Growth {
     bytes: u64,
     /// The bytes that a restart would not have to replay after a snapshot.
     replayed: u64,
+    /// The bytes of single writes.
+    single: u64,
     snapshot_bytes: u64,
 }
 
 impl Growth {
     pub(crate) fn new(policy: CompactionPolicy) -> Growth {
-        Growth { policy, since: Index::ZERO, bytes: 0, replayed: 0, snapshot_bytes: 0 }
+        Growth { policy, since: Index::ZERO, bytes: 0, replayed: 0, single: 0, snapshot_bytes: 0 }
     }
 
     /// Counts an applied batch.
     pub(crate) fn applied(&mut self, batch: &Batch, is_one_write: impl Fn(&Command) -> bool) {
         let bytes = batch_bytes(batch);
-        let long = batch
-            .iter()
-            .filter(|command| command.payload.len() > WHOLE_BYTES_MAX && is_one_write(command))
-            .map(|command| command.payload.len() - WHOLE_BYTES_MAX)
-            .sum::<usize>();
+        let mut long = 0;
+        for command in batch.iter().filter(|command| is_one_write(command)) {
+            self.single += command.bytes() as u64;
+            long += command.payload.len().saturating_sub(WHOLE_BYTES_MAX);
+        }
         self.bytes += bytes as u64;
         self.replayed += (bytes - long + long / LONG_BYTES_PER_BYTE) as u64;
     }
@@ -67,6 +93,7 @@ impl Growth {
         self.since = at;
         self.bytes = 0;
         self.replayed = 0;
+        self.single = 0;
     }
 
     /// Records the size of a snapshot that was saved or installed.
@@ -74,12 +101,16 @@ impl Growth {
         self.snapshot_bytes = snapshot_bytes;
     }
 
-    /// Whether a snapshot of the state at `applied` is due.
-    pub(crate) fn is_due(&self, applied: Index) -> bool {
+    /// Whether a snapshot of the state at `applied` is due, if it holds so many `superseded` bytes.
+    pub(crate) fn is_due(&self, applied: Index, superseded: impl FnOnce() -> u64) -> bool {
         let policy = self.policy;
-        applied.0.saturating_sub(self.since.0) >= policy.deliveries_min.max(1)
-            && self.replayed >= policy.bytes_min
-            && self.bytes >= self.snapshot_bytes.saturating_mul(policy.per_snapshot_byte)
+        if applied.0.saturating_sub(self.since.0) < policy.deliveries_min.max(1)
+            || self.replayed < policy.bytes_min
+        {
+            return false;
+        }
+        let held = if policy.counts_superseded { superseded().min(self.single) } else { 0 };
+        self.bytes >= (self.snapshot_bytes + held).saturating_mul(policy.per_snapshot_byte)
     }
 }
 
@@ -90,23 +121,36 @@ mod tests {
 
     use super::*;
 
-    /// The MiB of commands of this length that are applied before a snapshot is due.
-    fn mib_until_due(payload_bytes: usize, is_one_write: bool) -> u64 {
+    /// The MiB of commands of this length that are applied before a snapshot is due, unless that takes 4 GiB. The
+    /// state holds `kept_mib` of overwritten values at most.
+    fn mib_until_due(payload_bytes: usize, is_one_write: bool, kept_mib: u64) -> Option<u64> {
         let id = CommandId { origin: NodeId(1), number: 1 };
         let batch: Batch = [Command { id, payload: Bytes::from(vec![0; payload_bytes]) }].into();
         let mut growth = Growth::new(CompactionPolicy { deliveries_min: 1, ..CompactionPolicy::default() });
-        let due = (1..).find(|at| {
+        let written = |at: u64| at * payload_bytes as u64;
+        let due = (1..).take_while(|at| written(*at) < 4 << 30).find(|at| {
             growth.applied(&batch, |_| is_one_write);
-            growth.is_due(Index(*at))
+            growth.is_due(Index(*at), || written(*at).min(kept_mib << 20))
         });
-        (due.expect("some day it is due") * payload_bytes as u64) >> 20
+        due.map(|due| written(due) >> 20)
     }
 
     /// Short writes and transactions trigger a snapshot by their bytes; long writes later, but before the log fills a disk.
     #[test]
     fn long_writes_ask_for_fewer_snapshots() {
         let lengths = [256, 1 << 10, 4 << 10, 64 << 10, 1 << 20];
-        assert_eq!(lengths.map(|bytes| mib_until_due(bytes, true)), [46, 58, 174, 456, 509]);
-        assert_eq!(lengths.map(|bytes| mib_until_due(bytes, false)), [46, 58, 62, 63, 64]);
+        assert_eq!(lengths.map(|bytes| mib_until_due(bytes, true, 0)), [46, 58, 174, 456, 509].map(Some));
+        assert_eq!(lengths.map(|bytes| mib_until_due(bytes, false, 0)), [46, 58, 62, 63, 64].map(Some));
+    }
+
+    /// Single writes ask for no snapshot while the state holds more than half of their bytes; transactions do.
+    #[test]
+    fn a_snapshot_follows_the_compaction_of_single_writes() {
+        let kept_mib = [10, 100, 1000, 4096];
+        assert_eq!(
+            kept_mib.map(|kept| mib_until_due(1 << 10, true, kept)),
+            [Some(58), Some(182), Some(1828), None]
+        );
+        assert_eq!(kept_mib.map(|kept| mib_until_due(1 << 10, false, kept)), [Some(58); 4]);
     }
 }

@@ -81,7 +81,7 @@ const NOW: Time = Time(1_000_000);
 fn opened() -> Replica<Causal, Nothing> {
     let members = Members::of([1, 2, 3].map(NodeId));
     let config = Config { id: NodeId(1), members, seed: 1, options: Options::default() };
-    let compaction = CompactionPolicy { deliveries_min: 1, bytes_min: 0, per_snapshot_byte: 0 };
+    let compaction = CompactionPolicy::every(1);
     let limits = Limits { compaction, ..Limits::default() };
     Replica::open(&config, limits, Recovered::default(), Nothing, || NOW).expect("nothing to restore")
 }

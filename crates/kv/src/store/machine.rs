@@ -27,6 +27,10 @@ impl Machine for Store {
         Op::key_of(&command.payload).is_some()
     }
 
+    fn superseded_bytes(&self) -> u64 {
+        self.mvcc.superseded_bytes()
+    }
+
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
         self.apply_command(at, command, audience)
     }

@@ -58,7 +58,7 @@ const HONOURED: &[Flag] = honoured! {
     "election-timeout" = "1000",
     /// Applied commands between two snapshots; --snapshot-bytes counts as well
     "snapshot-count" = "10000",
-    /// Synod: bytes of applied commands between two snapshots, at least [default: 64 MiB; with pbft 16 MiB]
+    /// Synod: bytes of applied commands between two snapshots, at least [default: 64 MiB, more while overwritten values wait for compaction; with pbft 16 MiB]
     "snapshot-bytes" = "",
     /// Upper bound of snapshot files kept (0: no bound); at least 2
     "max-snapshots" = "5",

@@ -64,6 +64,10 @@ impl Machine for SharedMachine {
         Store::is_one_write(command)
     }
 
+    fn superseded_bytes(&self) -> u64 {
+        self.store.read().superseded_bytes()
+    }
+
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
         self.store.write().apply(at, command, audience)
     }

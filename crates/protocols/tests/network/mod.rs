@@ -335,11 +335,7 @@ impl Network {
             snapshot: node.snapshot.clone(),
             ..Default::default()
         };
-        let compaction = CompactionPolicy {
-            deliveries_min: self.weather.snapshot_every,
-            bytes_min: 0,
-            per_snapshot_byte: 0,
-        };
+        let compaction = CompactionPolicy::every(self.weather.snapshot_every);
         let limits = Limits { compaction, ..Limits::default() };
         let replica = Replica::open(&config, limits, found, Chain::default(), || self.now + node.skew);
         node.replica = Some(replica.expect("the snapshot is as it was written"));

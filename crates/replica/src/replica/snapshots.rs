@@ -271,7 +271,11 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         {
             return;
         }
-        if !std::mem::take(&mut self.snapshots.is_wanted) && !again && !self.snapshots.growth.is_due(at) {
+        let is_wanted = std::mem::take(&mut self.snapshots.is_wanted);
+        // Without one final order, everything after the snapshot stays in memory, so it cannot wait.
+        let can_wait = P::HAS_ONE_ORDER && self.history.is_none();
+        let superseded = || if can_wait { self.machine.superseded_bytes() } else { 0 };
+        if !is_wanted && !again && !self.snapshots.growth.is_due(at, superseded) {
             return;
         }
         self.snapshots.write_again_at = None;

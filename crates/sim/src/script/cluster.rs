@@ -163,8 +163,7 @@ impl<P: Protocol> Cluster<P> {
             snapshot: node.disk.snapshot.clone(),
             ..Default::default()
         };
-        let compaction =
-            CompactionPolicy { deliveries_min: self.snapshot_every, bytes_min: 0, per_snapshot_byte: 0 };
+        let compaction = CompactionPolicy::every(self.snapshot_every);
         let limits = Limits { compaction, ..Limits::default() };
         let replica = Replica::open(&config, limits, found, Tally::default(), || self.now);
         let mut replica = replica.expect("a scripted disk gives back the snapshots that it was given");

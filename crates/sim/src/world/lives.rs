@@ -30,11 +30,7 @@ impl<F: Family> World<F> {
         let config = Config { id, members, seed, options: self.plan.options.clone() };
         let limits = Limits {
             applies_max: self.plan.applies_max,
-            compaction: CompactionPolicy {
-                deliveries_min: self.plan.snapshot_every,
-                bytes_min: 0,
-                per_snapshot_byte: 0,
-            },
+            compaction: CompactionPolicy::every(self.plan.snapshot_every),
             ..Limits::default()
         };
         let node = self.node(id);
