@@ -6,8 +6,8 @@
 //! clients wrote.
 //!
 //! Overwritten values that wait for their compaction would only be copied from the log into the snapshot: that
-//! frees no disk space, and saves a restart little time. So those of single writes are added to the last
-//! snapshot's size, and the next snapshot follows their compaction.
+//! frees no disk space, and saves a restart little time. So the bytes must reach that multiple of what single
+//! writes have overwritten, too, and the snapshot follows the compaction.
 //!
 //! A long value takes the same time to read at a restart from the log as from a snapshot. So a long write
 //! counts only in part: otherwise a store of long values would be written twice without a gain. A command that
@@ -20,7 +20,7 @@ const WHOLE_BYTES_MAX: usize = 1 << 10;
 /// Beyond those, one byte in so many counts, so that the log's size stays bounded.
 const LONG_BYTES_PER_BYTE: usize = 8;
 
-/// When a snapshot is due; all three conditions must hold.
+/// When a snapshot is due; all conditions must hold.
 #[derive(Clone, Copy, Debug)]
 pub struct CompactionPolicy {
     /// At least this many deliveries since the last snapshot (etcd's `--snapshot-count`).
@@ -30,7 +30,7 @@ pub struct CompactionPolicy {
     /// The bytes must also reach this multiple of the last snapshot's size. A higher factor writes the state
     /// less often, and leaves more log to replay at a restart.
     pub per_snapshot_byte: u64,
-    /// Whether overwritten values that the state still holds are added to that size.
+    /// Whether they must also reach that multiple of the overwritten values that the state still holds.
     pub counts_superseded: bool,
 }
 
@@ -110,7 +110,7 @@ impl Growth {
             return false;
         }
         let held = if policy.counts_superseded { superseded().min(self.single) } else { 0 };
-        self.bytes >= (self.snapshot_bytes + held).saturating_mul(policy.per_snapshot_byte)
+        self.bytes >= self.snapshot_bytes.max(held).saturating_mul(policy.per_snapshot_byte)
     }
 }
 
@@ -141,6 +141,23 @@ mod tests {
         let lengths = [256, 1 << 10, 4 << 10, 64 << 10, 1 << 20];
         assert_eq!(lengths.map(|bytes| mib_until_due(bytes, true, 0)), [46, 58, 174, 456, 509].map(Some));
         assert_eq!(lengths.map(|bytes| mib_until_due(bytes, false, 0)), [46, 58, 62, 63, 64].map(Some));
+    }
+
+    /// Overwritten values that are no more than the last snapshot held, as with regular compactions, delay nothing.
+    #[test]
+    fn steady_compaction_delays_no_snapshot() {
+        let id = CommandId { origin: NodeId(1), number: 1 };
+        let batch: Batch = [Command { id, payload: Bytes::from(vec![0; 1 << 10]) }].into();
+        let due = |superseded: u64| {
+            let mut growth = Growth::new(CompactionPolicy::default());
+            growth.measured(100 << 20);
+            (1..).find(|at| {
+                growth.applied(&batch, |_| true);
+                growth.is_due(Index(*at), || superseded)
+            })
+        };
+        assert_eq!(due(100 << 20), due(0));
+        assert!(due(101 << 20) > due(0));
     }
 
     /// Single writes ask for no snapshot while the state holds more than half of their bytes; transactions do.
