@@ -62,7 +62,8 @@ fn superseded_bytes_end_with_their_compaction() {
     done(&mut store, Op::DeleteRange(DeleteRange { key: "b".into(), ..DeleteRange::default() }));
     assert_eq!(store.superseded_bytes(), store.size() - one);
     let mut restored = Store::new();
-    restored.restore(&SnapshotRef::in_memory(Index(1), store.freeze().into_bytes())).expect("a snapshot");
+    let snapshot = SnapshotRef::in_memory(store.freeze().applied(), store.freeze().into_bytes().into());
+    restored.restore(&snapshot).expect("a snapshot");
     assert_eq!(restored.superseded_bytes(), store.superseded_bytes());
     done(&mut store, Op::Compact { revision: overwritten });
     assert_eq!(store.superseded_bytes(), restored.superseded_bytes() - one);
