@@ -30,6 +30,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::check::CheckArgs;
 use crate::ctl::target::Target;
+use crate::ctl::words::{self, Dialect};
 
 /// Run, break and prove consensus: a replicated key-value store that etcd's clients can use.
 #[derive(Parser)]
@@ -80,7 +81,11 @@ enum Command {
 /// The commands that use the flags for cluster and output, besides those of [`ctl::Command`].
 const CLUSTER_COMMANDS: [&str; 3] = ["bench", "proxy", "check"];
 
-/// The command line. Only commands that talk to a cluster have the flags for that.
+/// These commands talk to no cluster, but earlier versions accepted [`LEGACY_FLAGS`] after them, and scripts pass them.
+const LEGACY_COMMANDS: [&str; 7] = ["demo", "simulate", "contract", "keygen", "man", "completions", "serve"];
+const LEGACY_FLAGS: [&str; 3] = ["endpoints", "command_timeout", "write_out"];
+
+/// The command line. Only commands that talk to a cluster show the flags for that.
 fn command() -> clap::Command {
     let of_cluster = ctl::Command::augment_subcommands(clap::Command::new(""));
     let names = of_cluster.get_subcommands().map(|command| command.get_name().to_owned());
@@ -90,13 +95,18 @@ fn command() -> clap::Command {
     for name in names.chain(CLUSTER_COMMANDS.map(str::to_owned)) {
         command = command.mut_subcommand(name, |command| command.args(&flags));
     }
+    let legacy = flags.iter().filter(|flag| LEGACY_FLAGS.contains(&flag.get_id().as_str()));
+    for name in LEGACY_COMMANDS {
+        command = command
+            .mut_subcommand(name, |command| command.args(legacy.clone().map(|flag| flag.clone().hide(true))));
+    }
     command
 }
 
 fn parse(words: Vec<OsString>) -> Cli {
     let mut command = command();
     command.build();
-    let words = ctl::names::switches(&command, words);
+    let words = words::rewrite(&command, words, Dialect::Synod);
     let matches = command.try_get_matches_from_mut(words).unwrap_or_else(|error| error.exit());
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }

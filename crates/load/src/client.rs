@@ -14,9 +14,9 @@ use prost::Message;
 use synod_api::Method;
 use tokio::sync::mpsc;
 
-use crate::connection::Connection;
 pub use crate::connection::set_keep_alive;
-use crate::login::forget_token;
+use crate::connection::{Connection, Pinger};
+use crate::login::forget_tokens;
 use crate::wire::{Received, Wants};
 use crate::workload::framed;
 
@@ -29,6 +29,15 @@ pub enum CallError {
     /// The connection was lost, or the response is invalid; a write may have been executed.
     #[error("{0:#}")]
     Lost(anyhow::Error),
+}
+
+/// Whether a server's message asks for a new login: the token has expired, or users have changed since it was issued,
+/// or authentication was enabled after the connection was opened.
+#[must_use]
+pub fn is_token_refusal(message: &str) -> bool {
+    ["invalid auth token", "revision of auth store is old", "user name is empty"]
+        .iter()
+        .any(|reason| message.contains(reason))
 }
 
 /// A connection for consecutive calls.
@@ -50,6 +59,11 @@ impl Client {
     #[must_use]
     pub fn endpoint(&self) -> SocketAddr {
         self.connection.endpoint
+    }
+
+    /// Sets the metadata of all further requests; names in lower case.
+    pub fn set_metadata(&mut self, metadata: Vec<(String, String)>) {
+        self.connection.wire.set_metadata(metadata);
     }
 
     /// A unary call.
@@ -126,7 +140,7 @@ impl Client {
         mut on: impl FnMut(Received<'_>) -> ControlFlow<Option<String>>,
     ) -> Result<(), CallError> {
         let connection = &mut self.connection;
-        let mut ended = None;
+        let (mut ended, mut pinger) = (None, Pinger::new());
         let lost = poll_fn(|context| -> Poll<Result<()>> {
             loop {
                 while let Some(framed) = more(context) {
@@ -146,21 +160,26 @@ impl Client {
                     // A response received before the connection was lost is valid.
                     _ if ended.is_some() => return Poll::Ready(Ok(())),
                     Err(error) => return Poll::Ready(Err(error)),
-                    Ok(true) => {}
-                    Ok(false) => return Poll::Pending,
+                    Ok(true) => pinger.iter_mut().for_each(Pinger::reset),
+                    Ok(false) => {
+                        let Some(pinger) = &mut pinger else { return Poll::Pending };
+                        if !pinger.poll(context, &mut connection.wire)? {
+                            return Poll::Pending;
+                        }
+                    }
                 }
             }
         });
         lost.await.map_err(|error| {
             // If the server was restarted, it does not know the token any more.
-            forget_token();
+            forget_tokens();
             CallError::Lost(error)
         })?;
         match ended.flatten() {
             None => Ok(()),
             Some(refusal) => {
-                if refusal.contains("invalid auth token") {
-                    forget_token();
+                if is_token_refusal(&refusal) {
+                    forget_tokens();
                 }
                 Err(CallError::Refused(refusal))
             }

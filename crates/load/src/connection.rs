@@ -2,14 +2,17 @@
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::OnceLock;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use socket2::{SockRef, TcpKeepalive};
+use synod_http2::frame;
 use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
+use tokio::time::{Instant, Sleep, sleep};
 
 use crate::tls::Stream;
 use crate::wire::{Received, Wire, written};
@@ -41,6 +44,45 @@ fn keep_alive(socket: &TcpStream) {
     let probes = TcpKeepalive::new().with_time(whole(*idle)).with_interval(whole(*patience / PROBES));
     // Without it, a lost connection is noticed late.
     let _ = SockRef::from(socket).set_tcp_keepalive(&probes.with_retries(PROBES));
+}
+
+/// Servers close a connection that pings more often, so gRPC's clients keep this interval.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Detects a frozen server during a call: its kernel still answers TCP's probes, but nothing answers a PING.
+pub(crate) struct Pinger {
+    idle: Duration,
+    patience: Duration,
+    timer: Pin<Box<Sleep>>,
+    is_waiting: bool,
+}
+
+impl Pinger {
+    /// Nothing unless [`set_keep_alive`] has asked for probes.
+    pub(crate) fn new() -> Option<Pinger> {
+        let (idle, patience) = *KEEP_ALIVE.get().filter(|(idle, _)| !idle.is_zero())?;
+        let (idle, patience) = (idle.max(PING_INTERVAL), patience.max(Duration::from_secs(1)));
+        Some(Pinger { idle, patience, timer: Box::pin(sleep(idle)), is_waiting: false })
+    }
+
+    /// The server has sent something.
+    pub(crate) fn reset(&mut self) {
+        self.is_waiting = false;
+        self.timer.as_mut().reset(Instant::now() + self.idle);
+    }
+
+    /// Queues a PING if one is due, and returns whether it did. Fails if the last one is unanswered.
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>, wire: &mut Wire) -> Result<bool> {
+        if self.timer.as_mut().poll(context).is_pending() {
+            return Ok(false);
+        }
+        if std::mem::replace(&mut self.is_waiting, true) {
+            bail!("the server did not answer a keepalive ping");
+        }
+        frame::put_ping(wire.out(), [0; 8], 0);
+        self.timer.as_mut().reset(Instant::now() + self.patience);
+        Ok(true)
+    }
 }
 
 /// A connection with its socket.

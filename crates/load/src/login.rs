@@ -59,8 +59,14 @@ pub fn register_token(token: String) {
 }
 
 /// Forgets the tokens after a server has refused one.
-pub(crate) fn forget_token() {
+pub fn forget_tokens() {
     users().iter_mut().filter(|user| !user.is_token_given).for_each(|user| user.token = None);
+}
+
+/// Whether there is a password to get a new token with.
+#[must_use]
+pub fn can_log_in() -> bool {
+    users().iter().any(|user| !user.is_token_given)
 }
 
 /// What a new connection shows.

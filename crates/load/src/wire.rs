@@ -77,6 +77,8 @@ struct Slot {
     wants: Wants,
     window: i64,
     bytes: u64,
+    /// Received bytes that the stream's window has not been renewed for.
+    owed: u32,
     status: Option<u32>,
     word: String,
     held: Vec<u8>,
@@ -178,6 +180,7 @@ impl Wire {
             wants,
             window: self.stream_window,
             bytes: 0,
+            owed: 0,
             status: None,
             word: String::new(),
             held: Vec::new(),
@@ -376,6 +379,11 @@ impl Wire {
         let data = frame::unpadded(head, payload).ok_or("more padding than payload")?;
         let Some(slot) = self.streams.get_mut(&head.stream) else { return Ok(()) };
         slot.bytes += data.len() as u64;
+        // A snapshot or a watch may outgrow even the largest window.
+        slot.owed += head.length as u32;
+        if slot.owed > 1 << 28 {
+            frame::put_window_update(&mut self.out, head.stream, std::mem::take(&mut slot.owed));
+        }
         if slot.wants != Wants::End {
             slot.held.extend_from_slice(data);
         }

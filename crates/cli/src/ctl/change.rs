@@ -6,7 +6,7 @@ use synod_api::Method;
 use synod_load::client::Client;
 
 use super::print;
-use super::style::Format;
+use super::style::{Format, Style};
 use super::target::Connection;
 
 /// Makes a change, and prints `done`, or for programs the response.
@@ -18,8 +18,11 @@ pub(super) async fn change<M: Message + Default>(
     done: impl FnOnce(&M) -> String,
 ) -> Result<()> {
     let answer: M = connection.change(client, method, request).await?;
+    // etcdctl ignores the format for these.
+    let is_always_text = Style::get().is_etcdctl
+        && matches!(method, Method::Compact | Method::AuthEnable | Method::AuthDisable);
     match connection.format {
-        Format::Json => print::json(method, &answer),
+        Format::Json if !is_always_text => print::json(method, &answer),
         _ => {
             print::say(&done(&answer));
             Ok(())

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use clap::{Args, Subcommand, ValueEnum};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
@@ -11,7 +11,9 @@ use synod_load::client::Client;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::style::Style;
 use super::target::Connection;
+use super::usage::{etcdctl_status, with_status};
 use super::{kv, look, print};
 
 /// How long `perf` takes.
@@ -91,12 +93,32 @@ pub(super) async fn run(connection: &Connection, check: &Check) -> Result<ExitCo
         !load.prefix.is_empty(),
         "--prefix: it must not be empty, because all keys with it are deleted at the end"
     );
+    if Style::get().is_etcdctl {
+        refuse_used_prefix(connection, &load.prefix).await?;
+    }
+    let mut verdicts = Vec::new();
     let is_good = match check {
-        Check::Perf(load) => perf(connection, load).await,
-        Check::Datascale(load) => data_scale(connection, load).await,
+        Check::Perf(load) => perf(connection, load, &mut verdicts).await,
+        Check::Datascale(load) => data_scale(connection, load, &mut verdicts).await,
     };
-    clean_up(connection, load).await?;
+    let cleaned = clean_up(connection, load).await;
+    verdicts.iter().for_each(|line| print::say(line));
+    cleaned?;
     Ok(if is_good? { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Users of etcdctl rely on it not to delete keys that were there before.
+async fn refuse_used_prefix(connection: &Connection, prefix: &str) -> Result<()> {
+    let range_end = kv::prefix_end(prefix.as_bytes()).into();
+    let request =
+        pb::RangeRequest { key: prefix.to_owned().into(), range_end, limit: 1, ..Default::default() };
+    let found: pb::RangeResponse =
+        connection.ask(&mut connection.connect().await?, Method::Range, &request).await?;
+    if found.kvs.is_empty() {
+        return Ok(());
+    }
+    let error = anyhow!("prefix {prefix:?} has keys. Delete with etcdctl del --prefix {prefix} first");
+    Err(with_status(etcdctl_status::INVALID_INPUT, error))
 }
 
 /// Writes with all clients, each after its own pause, until so many keys or so much time has gone; returns the latencies.
@@ -163,12 +185,7 @@ async fn put(client: &mut Client, key: String) -> Result<Duration> {
     Ok(begun.elapsed())
 }
 
-fn judge(is_good: bool, good: String, bad: String) -> bool {
-    print::say(&if is_good { format!("PASS: {good}") } else { format!("FAIL: {bad}") });
-    is_good
-}
-
-async fn perf(connection: &Connection, load: &Load) -> Result<bool> {
+async fn perf(connection: &Connection, load: &Load, lines: &mut Vec<String>) -> Result<bool> {
     let (clients, rate) = load.load.rate();
     let pause = Duration::from_secs_f64(clients as f64 / rate as f64);
     let taken = write(connection, load, Some(pause), Until::Time(PERF_TIME)).await?;
@@ -178,6 +195,10 @@ async fn perf(connection: &Connection, load: &Load) -> Result<bool> {
     let deviation = (seconds.iter().map(|it| (it - mean).powi(2)).sum::<f64>() / count).sqrt();
     let slowest = taken.iter().max().copied().unwrap_or_default();
     let reached = (seconds.len() as f64 / PERF_TIME.as_secs_f64()).round();
+    let mut judge = |is_good: bool, good: String, bad: String| {
+        lines.push(if is_good { format!("PASS: {good}") } else { format!("FAIL: {bad}") });
+        is_good
+    };
     let verdicts = [
         judge(
             reached >= rate as f64 * THROUGHPUT_GOOD,
@@ -196,11 +217,11 @@ async fn perf(connection: &Connection, load: &Load) -> Result<bool> {
         ),
     ];
     let is_good = verdicts.iter().all(|good| *good);
-    print::say(if is_good { "PASS" } else { "FAIL" });
+    lines.push(if is_good { "PASS" } else { "FAIL" }.to_owned());
     Ok(is_good)
 }
 
-async fn data_scale(connection: &Connection, load: &Load) -> Result<bool> {
+async fn data_scale(connection: &Connection, load: &Load, lines: &mut Vec<String>) -> Result<bool> {
     let before = memory(connection).await?;
     let keys = load.load.keys();
     print::say(&format!(
@@ -209,7 +230,7 @@ async fn data_scale(connection: &Connection, load: &Load) -> Result<bool> {
     ));
     write(connection, load, None, Until::Keys(keys)).await?;
     let used = (memory(connection).await? - before).max(0.0) / f64::from(1 << 20);
-    print::say(&format!("PASS: Approximate system memory used : {used:.2} MB."));
+    lines.push(format!("PASS: Approximate system memory used : {used:.2} MB."));
     Ok(true)
 }
 
@@ -231,15 +252,21 @@ async fn clean_up(connection: &Connection, load: &Load) -> Result<()> {
         connection.change(&mut client, Method::DeleteRange, &delete).await?;
     if load.auto_compact {
         let revision = answer.header.map_or(0, |header| header.revision);
+        if Style::get().is_etcdctl {
+            print::say(&format!("Compacting with revision {revision}"));
+        }
         let compact = pb::CompactionRequest { revision, physical: true };
         connection.change::<pb::CompactionResponse>(&mut client, Method::Compact, &compact).await?;
         print::say(&format!("Compacted with revision {revision}"));
     }
-    if load.auto_defrag {
-        connection
-            .ask::<pb::DefragmentResponse>(&mut client, Method::Defragment, &pb::DefragmentRequest {})
-            .await?;
-        print::say("Defragmented");
+    for endpoint in connection.endpoints.iter().filter(|_| load.auto_defrag) {
+        let name = if Style::get().is_etcdctl { format!(" \"{endpoint}\"") } else { String::new() };
+        if Style::get().is_etcdctl {
+            print::say(&format!("Defragmenting{name}"));
+        }
+        let (mut client, request) = (connection.connect_at(endpoint).await?, pb::DefragmentRequest {});
+        connection.ask::<pb::DefragmentResponse>(&mut client, Method::Defragment, &request).await?;
+        print::say(&format!("Defragmented{name}"));
     }
     Ok(())
 }

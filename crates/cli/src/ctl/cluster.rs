@@ -44,9 +44,15 @@ pub(crate) struct HashKv {
 
 pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<ExitCode> {
     let endpoints = hash.whom.endpoints(connection).await?;
+    if Style::get().is_etcdctl {
+        let (answers, error) =
+            ask_each(connection, &endpoints, Method::HashKv, &pb::HashKvRequest { revision: hash.rev }).await;
+        print_hashes(connection, &answers, "hash revision", |answer| answer.hash_revision)?;
+        return error.map_or(Ok(ExitCode::SUCCESS), Err);
+    }
     // Hashes of different revisions are not comparable, and writes go on: find a revision that all members have.
-    let stand: Vec<(String, pb::StatusResponse)> =
-        ask_each(connection, &endpoints, Method::Status, &pb::StatusRequest {}).await;
+    let (stand, _) =
+        ask_each::<pb::StatusResponse>(connection, &endpoints, Method::Status, &pb::StatusRequest {}).await;
     let revisions = stand.iter().filter_map(|(_, answer)| Some(answer.header.as_ref()?.revision));
     let Some(revision) = revisions.min() else { return Ok(ExitCode::FAILURE) };
     let revision = if hash.rev == 0 { revision } else { hash.rev };
@@ -57,17 +63,8 @@ pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<Ex
         .cloned()
         .collect();
     let request = pb::HashKvRequest { revision };
-    let answers: Vec<(String, pb::HashKvResponse)> =
-        ask_each(connection, &there, Method::HashKv, &request).await;
-    if connection.format == Format::Json {
-        print::json_of_each("HashKV", Method::HashKv, &answers)?;
-    } else {
-        let row = |(endpoint, answer): &(String, pb::HashKvResponse)| {
-            vec![endpoint.clone(), answer.hash.to_string(), revision.to_string()]
-        };
-        let revision = if Style::get().is_etcdctl { "hash revision" } else { "up to revision" };
-        print::rows(connection.format, &["endpoint", "hash", revision], answers.iter().map(row).collect());
-    }
+    let (answers, _) = ask_each(connection, &there, Method::HashKv, &request).await;
+    print_hashes(connection, &answers, "up to revision", |_| revision)?;
     // Compacted revisions are not in the hash, so only hashes with the same compact revision are comparable.
     let differ = |a: &pb::HashKvResponse, b: &pb::HashKvResponse| {
         a.compact_revision == b.compact_revision && a.hash != b.hash
@@ -80,6 +77,22 @@ pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<Ex
         );
     }
     Ok(all_of(answers.len(), &endpoints))
+}
+
+fn print_hashes(
+    connection: &Connection,
+    answers: &[(String, pb::HashKvResponse)],
+    revision_title: &str,
+    revision: impl Fn(&pb::HashKvResponse) -> i64,
+) -> Result<()> {
+    if connection.format == Format::Json {
+        return print::json_of_each("HashKV", Method::HashKv, answers);
+    }
+    let row = |(endpoint, answer): &(String, pb::HashKvResponse)| {
+        vec![endpoint.clone(), answer.hash.to_string(), revision(answer).to_string()]
+    };
+    print::rows(connection.format, &["endpoint", "hash", revision_title], answers.iter().map(row).collect());
+    Ok(())
 }
 
 /// `synod alarm`
@@ -100,11 +113,15 @@ pub(super) async fn alarm(connection: &Connection, alarm: &Alarm) -> Result<Exit
     };
     let mut client = connection.connect().await?;
     let all = request(AlarmAction::Get, &pb::AlarmMember::default());
-    let answer: pb::AlarmResponse = connection.ask(&mut client, Method::Alarm, &all).await?;
+    let mut answer: pb::AlarmResponse = connection.ask(&mut client, Method::Alarm, &all).await?;
     if let Alarm::Disarm = alarm {
         for up in &answer.alarms {
             let down = request(AlarmAction::Deactivate, up);
             connection.change::<pb::AlarmResponse>(&mut client, Method::Alarm, &down).await?;
+        }
+        // etcdctl puts this response together itself.
+        if Style::get().is_etcdctl {
+            answer.header = None;
         }
     }
     if connection.format == Format::Json {
@@ -187,11 +204,11 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
                     ]
                 };
                 let rows = answer.members.into_iter().map(row).collect();
-                print::rows(
-                    connection.format,
-                    &["id", "status", "name", "peers", "clients", "learner"],
-                    rows,
-                );
+                let head = match Style::get().is_etcdctl {
+                    true => ["id", "status", "name", "peer addrs", "client addrs", "is learner"],
+                    false => ["id", "status", "name", "peers", "clients", "learner"],
+                };
+                print::rows(connection.format, &head, rows);
             }
         }
         Member::Add { name, peer_urls, learner } => {
@@ -202,8 +219,9 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
                 (Format::Json, _) => print::json(Method::MemberAdd, &answer)?,
                 (_, Some(added)) if Style::get().is_etcdctl => {
                     say(&format!(
-                        "Member {:16x} added to cluster {:16x}\n",
+                        "Member {:16x} added{} to cluster {:16x}\n",
                         added.id,
+                        if added.is_learner { " as learner" } else { "" },
                         cluster_of(&answer.header)
                     ));
                     say(&format!("ETCD_NAME=\"{name}\""));
@@ -211,7 +229,7 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
                         "ETCD_INITIAL_CLUSTER=\"{}\"",
                         initial_cluster(&answer.members, added.id, name)
                     ));
-                    say(&format!("ETCD_INITIAL_ADVERTISE_PEER_URLS=\"{}\"", added.peer_urls.join(",")));
+                    say(&format!("ETCD_INITIAL_ADVERTISE_PEER_URLS=\"{}\"", peer_urls.join(",")));
                     say("ETCD_INITIAL_CLUSTER_STATE=\"existing\"");
                 }
                 (_, Some(added)) => {

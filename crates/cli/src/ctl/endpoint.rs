@@ -5,11 +5,12 @@ use std::time::Instant;
 
 use anyhow::Result;
 use clap::Subcommand;
-use serde_json::json;
+use futures_util::future::join_all;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 
 use super::cluster::{self, HashKv};
+use super::etcdctl_json::{array, object, string};
 use super::print;
 use super::status::{self, Asked};
 use super::style::{Format, Style};
@@ -44,12 +45,13 @@ struct Health {
 }
 
 async fn health(connection: &Connection, whom: &Whom) -> Result<ExitCode> {
-    let mut all = Vec::new();
-    for endpoint in whom.endpoints(connection).await? {
+    let check = async |endpoint: Endpoint| {
         let begun = Instant::now();
         let error = commits(connection, &endpoint).await.err().map(|error| format!("{error:#}"));
-        all.push(Health { endpoint: endpoint.to_string(), took: format!("{:?}", begun.elapsed()), error });
-    }
+        Health { endpoint: endpoint.to_string(), took: format!("{:?}", begun.elapsed()), error }
+    };
+    let all = join_all(whom.endpoints(connection).await?.into_iter().map(check)).await;
+    let is_etcdctl = Style::get().is_etcdctl;
     let is_healthy = all.iter().all(|health| health.error.is_none());
     match (connection.format, Style::get().format) {
         (Format::Json, Format::Fields) => {
@@ -63,17 +65,14 @@ async fn health(connection: &Connection, whom: &Whom) -> Result<ExitCode> {
         }
         (Format::Json, _) => {
             let each = all.iter().map(|health| {
-                let mut told = json!({
-                    "endpoint": health.endpoint,
-                    "health": health.error.is_none(),
-                    "took": health.took,
-                });
-                if let Some(error) = &health.error {
-                    told["error"] = json!(error);
-                }
-                told
+                let members = [
+                    ("endpoint", string(&health.endpoint)),
+                    ("health", health.error.is_none().to_string()),
+                    ("took", string(&health.took)),
+                ];
+                object(members.into_iter().chain(health.error.iter().map(|error| ("error", string(error)))))
             });
-            print::say(&json!(each.collect::<Vec<_>>()).to_string());
+            print::say(&array(each));
         }
         (Format::Table, _) => {
             let row = |health: Health| {
@@ -92,10 +91,11 @@ async fn health(connection: &Connection, whom: &Whom) -> Result<ExitCode> {
                     None => format!("{endpoint} is healthy: successfully committed proposal: took = {took}"),
                     Some(error) => format!("{endpoint} is unhealthy: failed to commit proposal: {error}"),
                 };
-                print::say(&told);
+                if error.is_some() && is_etcdctl { eprintln!("{told}") } else { print::say(&told) }
             }
         }
     }
+    anyhow::ensure!(is_healthy || !is_etcdctl, "unhealthy cluster");
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -112,6 +112,7 @@ async fn commits(connection: &Connection, endpoint: &Endpoint) -> Result<()> {
         connection.ask(&mut client, Method::Status, &pb::StatusRequest {}).await?;
     let alarms: Vec<&str> =
         status.errors.iter().filter_map(|error| error.split_once("alarm:")).map(|it| it.1.trim()).collect();
-    anyhow::ensure!(alarms.is_empty(), "Active Alarm(s): {}", alarms.join(", "));
+    let list = if Style::get().is_etcdctl { alarms.join(" ") + " " } else { alarms.join(", ") };
+    anyhow::ensure!(alarms.is_empty(), "Active Alarm(s): {list}");
     Ok(())
 }

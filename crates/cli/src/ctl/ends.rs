@@ -1,6 +1,7 @@
 //! Signals, for commands that must clean up before they end.
 
-use std::process::ExitCode;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{ExitCode, ExitStatus};
 
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind, signal};
@@ -34,4 +35,16 @@ impl Ends {
 /// The exit status that shells use for a program ended by a signal.
 pub(super) fn ended_by(signal: i32) -> ExitCode {
     ExitCode::from(128 + signal.clamp(0, 127) as u8)
+}
+
+/// How a child process has failed, in etcdctl's words.
+pub(super) fn describe_exit(status: ExitStatus) -> String {
+    match status.signal().map(|number| (number, Signal::from_named_raw(number))) {
+        None => format!("exit status {}", status.code().unwrap_or_default()),
+        Some((_, Some(Signal::HUP))) => "signal: hangup".to_owned(),
+        Some((_, Some(Signal::INT))) => "signal: interrupt".to_owned(),
+        Some((_, Some(Signal::KILL))) => "signal: killed".to_owned(),
+        Some((_, Some(Signal::TERM))) => "signal: terminated".to_owned(),
+        Some((number, _)) => format!("signal: {number}"),
+    }
 }

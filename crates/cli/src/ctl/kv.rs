@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::io::{IsTerminal, Read};
 use std::ops::ControlFlow;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -12,10 +13,10 @@ use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_load::client::Client;
 
-use super::print;
-use super::style::Format;
+use super::style::{Format, Style};
 use super::target::{Connection, explain};
 use super::usage::Usage;
+use super::{print, response};
 
 /// The selected keys.
 #[derive(Args)]
@@ -34,10 +35,22 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
+    /// The key as it was given.
+    pub(super) fn given(&self) -> String {
+        self.key.clone().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
     /// The key and range end as in the API.
     pub(super) fn range(&self) -> Result<(Bytes, Bytes)> {
         let key = self.key.clone().unwrap_or_default().into_encoded_bytes();
         if key.is_empty() && !self.prefix && !self.from_key {
+            // etcdctl leaves the objection to the server.
+            if Style::get().is_etcdctl {
+                return Ok((
+                    Bytes::new(),
+                    self.range_end.clone().unwrap_or_default().into_encoded_bytes().into(),
+                ));
+            }
             let why = "an empty key needs --prefix or --from-key: together they mean all keys";
             return Err(Usage(why.to_owned()).into());
         }
@@ -70,7 +83,7 @@ pub(super) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
 pub(crate) struct Put {
     /// The key
     key: OsString,
-    /// The value; read from standard input if omitted or '-'
+    /// The value; read from standard input if omitted, and under the name synod if '-'
     #[arg(allow_negative_numbers = true)]
     value: Option<OsString>,
     /// Attach the key to this lease (hexadecimal)
@@ -95,7 +108,7 @@ impl Put {
                 return Err(Usage("--ignore-value wants no VALUE".to_owned()).into());
             }
             None if self.ignore_value => Vec::new(),
-            Some(value) if value != "-" => value.into_encoded_bytes(),
+            Some(value) if value != "-" || Style::get().is_etcdctl => value.into_encoded_bytes(),
             _ => otherwise()?,
         };
         Ok(pb::PutRequest {
@@ -117,6 +130,12 @@ pub(super) async fn put(connection: &Connection, put: &Put) -> Result<ExitCode> 
         }
         let mut value = Vec::new();
         input.read_to_end(&mut value).context("reading the value from standard input")?;
+        // A failed command at the start of a pipe must not empty the key.
+        if value.is_empty() && Style::get().is_etcdctl {
+            return Err(
+                Usage("put command needs 1 argument and input from stdin or 2 arguments".to_owned()).into()
+            );
+        }
         Ok(value)
     })?;
     let mut client = connection.connect().await?;
@@ -286,8 +305,9 @@ pub(super) async fn get(connection: &Connection, get: &Get) -> Result<ExitCode> 
         _ => {
             for pair in &answer.kvs {
                 match () {
+                    () if get.print_value_only && Style::get().is_etcdctl => print::value(&pair.value),
                     () if get.select.keys_only => print::key(&pair.key),
-                    () if get.print_value_only => print::plain(&pair.value),
+                    () if get.print_value_only => print::value(&pair.value),
                     () => print::pair(pair),
                 }
             }
@@ -334,6 +354,13 @@ impl Del {
 
 pub(super) async fn del(connection: &Connection, del: &Del) -> Result<ExitCode> {
     let request = del.request()?;
+    if Style::get().is_etcdctl && del.keys.range_end.is_some() && !del.range {
+        let (key, end) = (response::quoted(&request.key), response::quoted(&request.range_end));
+        eprintln!(
+            "Warning: Keys between {key} and {end} will be deleted. Please interrupt the command within next 2 seconds to cancel. You can provide `--range` flag to avoid the delay."
+        );
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
     let mut client = connection.connect().await?;
     let answer: pb::DeleteRangeResponse =
         connection.change(&mut client, Method::DeleteRange, &request).await?;

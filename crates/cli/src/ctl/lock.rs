@@ -15,8 +15,9 @@ use std::ops::ControlFlow;
 use std::os::unix::process::ExitStatusExt;
 use std::pin::pin;
 use std::process::{ExitCode, ExitStatus};
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use clap::{Args, value_parser};
 use rustix::process::{Pid, Signal, kill_process};
@@ -25,14 +26,14 @@ use synod_api::etcdserverpb as pb;
 use synod_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use synod_api::etcdserverpb::request_op::Request;
 use synod_api::etcdserverpb::response_op::Response;
-use synod_api::mvccpb::KeyValue;
 use synod_api::mvccpb::event::EventType;
-use synod_load::client::CallError;
 use tokio::process::Child;
 
-use super::ends::{Ends, ended_by};
-use super::style::Format;
-use super::target::{Connection, explain};
+use super::ends::{Ends, describe_exit, ended_by};
+use super::session::Session;
+use super::style::{Format, Style};
+use super::target::{Connection, refusal};
+use super::usage::{etcdctl_status, with_status};
 use super::{kv, lease, print};
 
 /// `synod lock`
@@ -70,6 +71,7 @@ struct Place {
     key: String,
     lease: i64,
     ttl: i64,
+    granted_at: Instant,
     /// The fencing token.
     created: i64,
 }
@@ -83,8 +85,13 @@ pub(super) async fn lock(connection: &Connection, lock: &Lock) -> Result<ExitCod
 }
 
 pub(super) async fn elect(connection: &Connection, elect: &Elect) -> Result<ExitCode> {
-    let Some(value) = &elect.value else { return listen(connection, &elect.name).await };
     let mut ends = Ends::new()?;
+    let Some(value) = &elect.value else {
+        return tokio::select! {
+            outcome = listen(connection, &elect.name) => outcome,
+            signal = ends.asked() => Ok(stopped_by(signal)),
+        };
+    };
     let place = Place::take(connection, &elect.name, value, elect.ttl).await?;
     let outcome = place.hold(connection, &mut ends, &[], &[&place.key, value]).await;
     place.leave(connection).await;
@@ -94,10 +101,12 @@ pub(super) async fn elect(connection: &Connection, elect: &Elect) -> Result<Exit
 impl Place {
     /// Creates the key.
     async fn take(connection: &Connection, name: &str, value: &str, ttl: i64) -> Result<Place> {
-        let client = &mut connection.connect().await?;
+        let mut session = Session::open(connection).await?;
+        session.patience = Some(connection.timeout);
+        // A repeated grant leaves an unused lease, which expires. The transaction is idempotent.
         let grant = pb::LeaseGrantRequest { ttl, id: 0 };
-        let granted: pb::LeaseGrantResponse = connection.change(client, Method::LeaseGrant, &grant).await?;
-        let (prefix, lease) = (format!("{name}/"), granted.id);
+        let granted: pb::LeaseGrantResponse = session.call(Method::LeaseGrant, &grant).await?;
+        let (prefix, lease, granted_at) = (format!("{name}/"), granted.id, session.sent);
         let key = format!("{prefix}{}", print::hex(lease as u64));
         let bytes = Bytes::from(key.clone());
         let put = pb::PutRequest {
@@ -120,12 +129,12 @@ impl Place {
             success: vec![op(Request::RequestPut(put))],
             failure: vec![op(Request::RequestRange(get))],
         };
-        let answer: pb::TxnResponse = connection.change(client, Method::Txn, &txn).await?;
+        let answer: pb::TxnResponse = session.call(Method::Txn, &txn).await?;
         let created = match answer.responses.first().and_then(|response| response.response.as_ref()) {
             Some(Response::ResponseRange(range)) => range.kvs.first().map_or(0, |pair| pair.create_revision),
             _ => answer.header.as_ref().map_or(0, |header| header.revision),
         };
-        Ok(Place { prefix, key, lease, ttl: granted.ttl, created })
+        Ok(Place { prefix, key, lease, ttl: granted.ttl, granted_at, created })
     }
 
     /// Waits for the lock and holds it while the command runs; without a command, until a signal.
@@ -136,31 +145,42 @@ impl Place {
         command: &[OsString],
         details: &[&String],
     ) -> Result<ExitCode> {
-        let mut lost = pin!(lease::keep(connection, self.lease, self.ttl, |_| Ok(())));
-        tokio::select! {
+        let is_etcdctl = Style::get().is_etcdctl;
+        let mut lost = pin!(async {
+            let renewing =
+                lease::keep(Session::lazy(connection), self.lease, self.ttl, self.granted_at, |_| Ok(()));
+            renewing.await.map_or_else(|error| error, |loss| loss.into_error(self.lease))
+        });
+        let own = tokio::select! {
             reached = self.wait(connection) => reached?,
             error = &mut lost => return Err(error.context("the place in the queue is lost")),
-            signal = ends.asked() => return Ok(ended_by(signal.as_raw())),
-        }
+            signal = ends.asked() => return match is_etcdctl {
+                true => Err(anyhow!("context canceled")),
+                false => Ok(ended_by(signal.as_raw())),
+            },
+        };
         let Some((program, words)) = command.split_first() else {
-            details.iter().for_each(|line| print::say(line));
+            match is_etcdctl {
+                true => print_owner(connection, &own)?,
+                false => details.iter().for_each(|line| print::say(line)),
+            }
             return tokio::select! {
                 error = &mut lost => Err(error.context("the lock is lost")),
-                signal = ends.asked() => Ok(ended_by(signal.as_raw())),
+                signal = ends.asked() => Ok(stopped_by(signal)),
             };
         };
         let mut command = tokio::process::Command::new(program);
         command.args(words);
-        for name in ["SYNOD_LOCK", "ETCD_LOCK"] {
-            command
-                .env(format!("{name}_KEY"), &self.key)
-                .env(format!("{name}_REV"), self.created.to_string());
+        // etcdctl passes the revision at which the lock was acquired.
+        let acquired = if is_etcdctl { revision_of(&own) } else { self.created };
+        for (name, revision) in [("SYNOD_LOCK", self.created), ("ETCD_LOCK", acquired)] {
+            command.env(format!("{name}_KEY"), &self.key).env(format!("{name}_REV"), revision.to_string());
         }
         let program = program.to_string_lossy();
         let mut child = command.spawn().with_context(|| format!("cannot run {program}"))?;
         loop {
             tokio::select! {
-                ended = child.wait() => return Ok(code(ended?)),
+                ended = child.wait() => return code(ended?),
                 error = &mut lost => {
                     pass(&child, Signal::TERM);
                     child.wait().await?;
@@ -172,55 +192,71 @@ impl Place {
         }
     }
 
-    /// Waits until the key is the oldest.
-    async fn wait(&self, connection: &Connection) -> Result<()> {
-        while let Some(before) = self.before(connection).await? {
+    /// Waits until the key is the oldest, and reads it.
+    async fn wait(&self, connection: &Connection) -> Result<pb::RangeResponse> {
+        let mut session = Session::lazy(connection);
+        let newest_before = pb::RangeRequest {
+            max_create_revision: self.created - 1,
+            sort_order: pb::range_request::SortOrder::Descend.into(),
+            ..first_of(&self.prefix)
+        };
+        loop {
+            let answer: pb::RangeResponse = session.call(Method::Range, &newest_before).await?;
+            let Some(before) = answer.kvs.first() else { break };
             let create = pb::WatchCreateRequest {
                 key: before.key.clone(),
-                start_revision: before.mod_revision + 1,
+                start_revision: revision_of(&answer) + 1,
                 ..pb::WatchCreateRequest::default()
             };
             let gone = |answer: &pb::WatchResponse| {
                 answer.events.iter().any(|event| event.r#type() == EventType::Delete)
             };
-            follow(connection, create, gone).await?;
+            follow(&mut session, create, gone).await?;
         }
-        Ok(())
-    }
-
-    /// The newest key that is older than this one.
-    async fn before(&self, connection: &Connection) -> Result<Option<KeyValue>> {
-        let request = pb::RangeRequest {
-            max_create_revision: self.created - 1,
-            sort_order: pb::range_request::SortOrder::Descend.into(),
-            ..first_of(&self.prefix)
-        };
-        let answer: pb::RangeResponse = connection.ask_any(Method::Range, &request).await?;
-        Ok(answer.kvs.into_iter().next())
+        let request = pb::RangeRequest { key: self.key.clone().into(), ..pb::RangeRequest::default() };
+        let own: pb::RangeResponse = session.call(Method::Range, &request).await?;
+        ensure!(!own.kvs.is_empty(), "the place in the queue is lost: the key {} was deleted", self.key);
+        Ok(own)
     }
 
     /// Releases the lock by revoking its lease.
     async fn leave(&self, connection: &Connection) {
+        let mut session = Session::lazy(connection);
+        session.patience = Some(connection.timeout.min(Duration::from_secs(self.ttl.unsigned_abs())));
         let request = pb::LeaseRevokeRequest { id: self.lease };
-        let revoking = async {
-            let mut client = connection.connect().await?;
-            connection.change::<pb::LeaseRevokeResponse>(&mut client, Method::LeaseRevoke, &request).await
-        };
         // If this fails, the lease expires; a lost one has expired already.
-        if let Err(error) = revoking.await
-            && !format!("{error:#}").contains("lease not found")
+        if let Err(error) = session.call::<pb::LeaseRevokeResponse>(Method::LeaseRevoke, &request).await
+            && !refusal(&error).is_some_and(|message| message.contains("lease not found"))
         {
             print::complain(&error.context("the place is free only when its lease ends"));
         }
     }
 }
 
-/// The exit status of a command, as shells report it.
-fn code(ended: ExitStatus) -> ExitCode {
-    match (ended.code(), ended.signal()) {
-        (Some(code), _) => ExitCode::from(code.clamp(0, 255) as u8),
-        (None, signal) => ended_by(signal.unwrap_or(0)),
+/// The exit status of a holder or an observer that a signal has stopped.
+fn stopped_by(signal: Signal) -> ExitCode {
+    if Style::get().is_etcdctl { ExitCode::SUCCESS } else { ended_by(signal.as_raw()) }
+}
+
+fn revision_of(answer: &pb::RangeResponse) -> i64 {
+    answer.header.as_ref().map_or(0, |header| header.revision)
+}
+
+fn print_owner(connection: &Connection, answer: &pb::RangeResponse) -> Result<()> {
+    match connection.format {
+        Format::Json => print::json(Method::Range, answer)?,
+        _ => answer.kvs.iter().for_each(print::pair),
     }
+    Ok(())
+}
+
+/// The exit status of a command, as shells report it; etcdctl also prints a failure.
+fn code(ended: ExitStatus) -> Result<ExitCode> {
+    let code = ended.code().map(|code| code.clamp(0, 255) as u8);
+    if Style::get().is_etcdctl && !ended.success() {
+        return Err(with_status(code.unwrap_or(etcdctl_status::SIGNALLED), anyhow!(describe_exit(ended))));
+    }
+    Ok(code.map_or_else(|| ended_by(ended.signal().unwrap_or(0)), ExitCode::from))
 }
 
 /// Forwards a signal to the command.
@@ -243,53 +279,50 @@ fn first_of(prefix: &str) -> pb::RangeRequest {
     }
 }
 
-/// Watches until `enough` returns true, or until the state must be read again: the connection was lost, or the revision
-/// is compacted.
+/// Watches until `enough` returns true, or until the state must be read again because the revision is compacted.
 async fn follow(
-    connection: &Connection,
+    session: &mut Session<'_>,
     create: pb::WatchCreateRequest,
     enough: impl Fn(&pb::WatchResponse) -> bool,
 ) -> Result<()> {
-    let request =
-        pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)) };
     let mut refused = None;
-    let Ok(mut client) = connection.connect().await else { return Ok(()) };
-    let ended = client.stream(Method::Watch, &request, |answer: pb::WatchResponse| {
+    let watching = session.watch(create, |answer| {
         if answer.canceled && answer.compact_revision == 0 {
             refused = Some(answer.cancel_reason.clone());
         }
-        if answer.canceled || enough(&answer) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if enough(&answer) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });
-    match ended.await {
-        _ if let Some(why) = refused => bail!("the watch was cancelled: {why}"),
-        Ok(()) | Err(CallError::Lost(_)) => Ok(()),
-        Err(error) => Err(explain(error, "")),
+    watching.await?;
+    match refused {
+        Some(why) => bail!("the watch was cancelled: {why}"),
+        None => Ok(()),
     }
 }
 
 /// Prints the leader whenever it changes.
 async fn listen(connection: &Connection, name: &str) -> Result<ExitCode> {
     let prefix = format!("{name}/");
-    // Fails at once if the cluster is unreachable.
-    connection.connect().await?;
+    let mut session = Session::open(connection).await?;
     let mut printed = None;
     loop {
-        let answer: pb::RangeResponse = connection.ask_any(Method::Range, &first_of(&prefix)).await?;
-        let revision = answer.header.as_ref().map_or(0, |header| header.revision);
+        let answer: pb::RangeResponse = session.call(Method::Range, &first_of(&prefix)).await?;
         let elected = answer.kvs.first().map(|pair| (pair.key.clone(), pair.value.clone()));
         if elected.is_some() && elected != printed {
-            match connection.format {
-                Format::Json => print::json(Method::Range, &answer)?,
-                _ => answer.kvs.iter().for_each(print::pair),
+            match Style::get().is_etcdctl {
+                // etcdctl's observer reports the leader's key without a count.
+                true => {
+                    print_owner(connection, &pb::RangeResponse { count: 0, more: false, ..answer.clone() })?
+                }
+                false => print_owner(connection, &answer)?,
             }
             printed = elected;
         }
         let create = pb::WatchCreateRequest {
             key: prefix.clone().into(),
             range_end: kv::prefix_end(prefix.as_bytes()).into(),
-            start_revision: revision + 1,
+            start_revision: revision_of(&answer) + 1,
             ..pb::WatchCreateRequest::default()
         };
-        follow(connection, create, |answer| !answer.events.is_empty()).await?;
+        follow(&mut session, create, |answer| !answer.events.is_empty()).await?;
     }
 }

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
+use super::style::Style;
 use super::usage::Usage;
 
 /// The user; the flags are etcdctl's.
@@ -47,12 +48,15 @@ pub(super) fn identity(
 ) -> Result<Option<(String, String)>> {
     let (name, password) = match (user.filter(|user| !user.is_empty()), password) {
         (None, None | Some("")) => return Ok(None),
+        (None, Some(_)) if Style::get().is_etcdctl => return Ok(None),
         (None, Some(_)) => {
             return Err(Usage(format!("--{prefix}password needs --{prefix}user")).into());
         }
         // With a password of its own, a name may contain a colon.
-        (Some(user), Some(password)) => (user, password.to_owned()),
-        (Some(user), None) => match user.split_once(':') {
+        (Some(user), Some(password)) if !(password.is_empty() && user.contains(':')) => {
+            (user, password.to_owned())
+        }
+        (Some(user), _) => match user.split_once(':') {
             Some((name, password)) => (name, password.to_owned()),
             None => (user, ask("Password: ")?),
         },

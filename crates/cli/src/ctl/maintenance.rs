@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow};
 use clap::{Args, Subcommand};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
@@ -14,6 +14,7 @@ use super::change::change;
 use super::print;
 use super::style::Style;
 use super::target::Connection;
+use super::usage::{etcdctl_status, with_status};
 use super::whom::Whom;
 
 /// `synod defrag`
@@ -38,7 +39,13 @@ pub(super) async fn defrag(connection: &Connection, defrag: &Defrag) -> Result<E
                 begun.elapsed()
             )),
             Err(error) => {
-                print::complain(&error.context(format!("cannot defragment {endpoint}")));
+                match Style::get().is_etcdctl {
+                    true => eprintln!(
+                        "Failed to defragment etcd member[{endpoint}]. took {:?}. ({error:#})",
+                        begun.elapsed()
+                    ),
+                    false => print::complain(&error.context(format!("cannot defragment {endpoint}"))),
+                }
                 code = ExitCode::FAILURE;
             }
         }
@@ -74,7 +81,9 @@ pub(super) async fn move_leader(connection: &Connection, to: &MoveLeader) -> Res
         return Ok(ExitCode::SUCCESS);
     }
     let endpoints: Vec<String> = connection.endpoints.iter().map(ToString::to_string).collect();
-    bail!("no leader endpoint given at [{}]: --endpoints must contain the leader's", endpoints.join(" "))
+    let advice = if Style::get().is_etcdctl { "" } else { ": --endpoints must contain the leader's" };
+    let error = anyhow!("no leader endpoint given at [{}]{advice}", endpoints.join(" "));
+    Err(with_status(etcdctl_status::BAD_ARGUMENTS, error))
 }
 
 /// `synod downgrade`

@@ -2,28 +2,37 @@
 //!
 //! Revisions, versions and leases are the destination's own; `migrate` keeps them.
 
+use std::cell::Cell;
+use std::collections::HashSet;
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use bytes::Bytes;
 use clap::{ArgAction, Args, value_parser};
+use prost::Message;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_api::etcdserverpb::request_op::Request;
 use synod_api::mvccpb::event::EventType;
 use synod_api::mvccpb::{Event, KeyValue};
-use synod_load::client::Client;
 use tokio::sync::mpsc::unbounded_channel;
 
-use super::follow::events;
+use super::login::Login;
 use super::security::Security;
+use super::session::Session;
+use super::style::Style;
 use super::target::{Connection, Target};
 use super::{kv, login, print};
 
 /// Keys per page of the first copy.
 const PAGE_KEYS: i64 = 1000;
+/// A transaction of several changes stays below this, and so below the default of --max-request-bytes.
+const TXN_BYTES: usize = 1 << 20;
+/// The watch pauses while so many bytes of changes wait for the destination.
+const BACKLOG_BYTES: usize = 64 << 20;
 /// Between two lines with the number of changes.
 const TELL_EVERY: Duration = Duration::from_secs(30);
 
@@ -70,9 +79,8 @@ pub(crate) struct Mirror {
 /// The other cluster, and what was done there.
 struct Destination<'a> {
     mirror: &'a Mirror,
-    connection: Connection,
-    client: Client,
-    changes: u64,
+    session: Session<'a>,
+    changes: &'a Cell<u64>,
 }
 
 pub(super) async fn run(target: &Target, connection: &Connection, mirror: &Mirror) -> Result<ExitCode> {
@@ -81,37 +89,90 @@ pub(super) async fn run(target: &Target, connection: &Connection, mirror: &Mirro
     let mut security =
         Security::new(&text(&mirror.dest_cacert), &text(&mirror.dest_cert), &text(&mirror.dest_key), false);
     security.is_forced = !mirror.dest_insecure_transport;
-    let target = Target { endpoints: vec![mirror.destination.clone()], security, ..target.clone() };
+    // The source's user is registered already; doing so again would prompt for its password again.
+    let target = Target {
+        endpoints: vec![mirror.destination.clone()],
+        security,
+        login: Login::default(),
+        ..target.clone()
+    };
     let other = Connection::new(&target)?;
     let user = login::identity(mirror.dest_user.as_deref(), mirror.dest_password.as_deref(), "dest-")?;
     if let Some((name, password)) = user {
         synod_load::login::register_at(other.endpoints[0].addresses().await?, &name, &password);
     }
-    let mut destination =
-        Destination { mirror, client: other.connect().await?, connection: other, changes: 0 };
+    let changes = Cell::new(0);
+    let mut destination = Destination { mirror, session: Session::open(&other).await?, changes: &changes };
+    let mut source = Session::open(connection).await?;
+    // A page may be large.
+    source.timeout = None;
 
     let key = if mirror.prefix.is_empty() { Bytes::from_static(b"\0") } else { mirror.prefix.clone().into() };
-    let end: Bytes = kv::prefix_end(mirror.prefix.as_bytes()).into();
-    let next = match mirror.rev {
-        0 => copy(connection, &mut destination, &key, &end).await? + 1,
+    let range_end: Bytes = kv::prefix_end(mirror.prefix.as_bytes()).into();
+    let start_revision = match mirror.rev {
+        0 => copy(&mut source, &mut destination, &key, &range_end).await? + 1,
         revision => revision,
     };
-    let (sender, mut changes) = unbounded_channel();
+    let mut create = pb::WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
     let mut ticks = tokio::time::interval(TELL_EVERY);
-    let watching = events(connection, next, key, end, sender);
-    tokio::pin!(watching);
+    if Style::get().is_etcdctl {
+        ticks.reset();
+    }
     loop {
-        tokio::select! {
-            error = &mut watching => return Err(error),
-            Some(events) = changes.recv() => destination.apply(events).await?,
-            _ = ticks.tick() => print::say(&destination.changes.to_string()),
+        let following = follow(&mut source, &mut destination, create.clone());
+        tokio::pin!(following);
+        create.start_revision = loop {
+            tokio::select! {
+                next = &mut following => break next?,
+                _ = ticks.tick() => print::say(&changes.get().to_string()),
+            }
+        };
+    }
+}
+
+/// Applies changes until the destination has fallen far behind and caught up again; returns the next revision.
+async fn follow(
+    source: &mut Session<'_>,
+    to: &mut Destination<'_>,
+    create: pb::WatchCreateRequest,
+) -> Result<i64> {
+    let (sender, mut receiver) = unbounded_channel();
+    let (backlog, mut next, mut cancelled) = (Cell::new(0), create.start_revision, None);
+    let reading = async {
+        // Dropped when the watch ends, which lets the writer finish.
+        let sender = sender;
+        let watching = source.watch(create, |response| {
+            if response.canceled {
+                cancelled = Some(response);
+            } else if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref()) {
+                next = last.mod_revision + 1;
+                backlog.set(backlog.get() + response.encoded_len());
+                let _ = sender.send(response);
+            }
+            if backlog.get() > BACKLOG_BYTES { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        watching.await
+    };
+    let writing = async {
+        while let Some(response) = receiver.recv().await {
+            backlog.set(backlog.get() - response.encoded_len());
+            to.apply(response.events).await?;
         }
+        Ok(())
+    };
+    tokio::try_join!(reading, writing)?;
+    match cancelled {
+        None => Ok(next),
+        Some(last) if last.compact_revision == 0 => bail!("the watch was cancelled: {}", last.cancel_reason),
+        Some(_) if Style::get().is_etcdctl => bail!("etcdserver: mvcc: required revision has been compacted"),
+        Some(_) => bail!(
+            "the source has compacted revision {next}, which is not mirrored yet; start again without --rev"
+        ),
     }
 }
 
 /// Copies all keys as of one revision, and returns that.
-async fn copy(connection: &Connection, to: &mut Destination<'_>, key: &Bytes, end: &Bytes) -> Result<i64> {
-    let mut client = connection.connect().await?;
+async fn copy(source: &mut Session<'_>, to: &mut Destination<'_>, key: &Bytes, end: &Bytes) -> Result<i64> {
     let (mut from, mut revision) = (key.clone(), 0);
     loop {
         let request = pb::RangeRequest {
@@ -121,7 +182,7 @@ async fn copy(connection: &Connection, to: &mut Destination<'_>, key: &Bytes, en
             revision,
             ..pb::RangeRequest::default()
         };
-        let page: pb::RangeResponse = connection.ask(&mut client, Method::Range, &request).await?;
+        let page: pb::RangeResponse = source.call(Method::Range, &request).await?;
         if revision == 0 {
             revision = page.header.map_or(0, |header| header.revision);
         }
@@ -150,7 +211,10 @@ impl Destination<'_> {
     }
 
     async fn write(&mut self, changes: Vec<(EventType, KeyValue)>) -> Result<()> {
-        for some in changes.chunks(self.mirror.max_txn_ops as usize) {
+        let mut rest = &changes[..];
+        while !rest.is_empty() {
+            let some;
+            (some, rest) = rest.split_at(txn_length(rest, self.mirror.max_txn_ops as usize));
             let success = some.iter().map(|(kind, pair)| {
                 let key = self.renamed(&pair.key);
                 let request = match kind {
@@ -167,8 +231,8 @@ impl Destination<'_> {
                 pb::RequestOp { request: Some(request) }
             });
             let txn = pb::TxnRequest { success: success.collect(), ..pb::TxnRequest::default() };
-            self.connection.change::<pb::TxnResponse>(&mut self.client, Method::Txn, &txn).await?;
-            self.changes += some.len() as u64;
+            self.session.call::<pb::TxnResponse>(Method::Txn, &txn).await?;
+            self.changes.set(self.changes.get() + some.len() as u64);
         }
         Ok(())
     }
@@ -179,5 +243,34 @@ impl Destination<'_> {
             None if !no_dest_prefix => key.clone(),
             other => [other.as_deref().unwrap_or_default().as_bytes(), &key[prefix.len()..]].concat().into(),
         }
+    }
+}
+
+/// How many of these changes fit into one transaction; at least one. A transaction cannot change a key twice.
+fn txn_length(changes: &[(EventType, KeyValue)], operations_max: usize) -> usize {
+    let (mut keys, mut bytes) = (HashSet::new(), 0);
+    let fits = |(_, pair): &&(EventType, KeyValue)| {
+        bytes += pair.key.len() + pair.value.len();
+        bytes <= TXN_BYTES && keys.insert(pair.key.clone())
+    };
+    changes.iter().take(operations_max).take_while(fits).count().max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Transactions respect the limits of a server.
+    #[test]
+    fn transactions_are_split() {
+        let put = |key: &'static str, bytes: usize| {
+            (
+                EventType::Put,
+                KeyValue { key: key.into(), value: vec![0; bytes].into(), ..KeyValue::default() },
+            )
+        };
+        assert_eq!(txn_length(&[put("a", 1), put("b", 1), put("c", 1)], 2), 2);
+        assert_eq!(txn_length(&[put("a", 1), put("b", 1), put("a", 1)], 9), 2);
+        assert_eq!(txn_length(&[put("a", TXN_BYTES), put("b", 1)], 9), 1);
     }
 }

@@ -1,6 +1,7 @@
 //! The commands that talk to a cluster of Synod or any other server with the etcd v3 API.
 //!
-//! Writes are never retried: one without a response is reported as possibly executed.
+//! A single write is never retried: without a response it is reported as possibly executed. Long-running commands
+//! use [`session::Session`], which does retry.
 
 mod change;
 mod change_over;
@@ -9,6 +10,7 @@ mod cluster;
 mod destination;
 mod endpoint;
 mod ends;
+mod etcdctl_json;
 mod follow;
 mod kv;
 mod lease;
@@ -22,10 +24,12 @@ mod mirror;
 pub(crate) mod names;
 mod options;
 pub(crate) mod print;
+mod quoting;
 mod response;
 mod roles;
 mod screen;
 pub(crate) mod security;
+mod session;
 mod snapshot;
 mod source;
 mod status;
@@ -37,6 +41,7 @@ mod usage;
 mod users;
 mod watch;
 mod whom;
+pub(crate) mod words;
 
 use std::process::ExitCode;
 
@@ -46,6 +51,7 @@ use clap::Subcommand;
 pub(crate) use self::check::Check;
 use self::style::Style;
 use self::target::{Connection, Target};
+use self::usage::{etcdctl_status, with_status};
 
 /// The client commands.
 #[derive(Subcommand)]
@@ -166,7 +172,9 @@ async fn carry_out(target: &Target, command: &Command) -> Result<ExitCode> {
         Command::Auth(auth) => users::auth(&connection, auth).await,
         Command::User(user) => users::user(&connection, user).await,
         Command::Role(role) => roles::run(&connection, role).await,
-        Command::Snapshot(snapshot) => snapshot::run(&connection, snapshot).await,
+        Command::Snapshot(snapshot) => snapshot::run(&connection, snapshot)
+            .await
+            .map_err(|error| with_status(etcdctl_status::INTERRUPTED, error)),
         Command::MakeMirror(mirror) => mirror::run(target, &connection, mirror).await,
         Command::Endpoint(endpoint) => endpoint::run(&connection, endpoint).await,
         Command::Defrag(defrag) => maintenance::defrag(&connection, defrag).await,

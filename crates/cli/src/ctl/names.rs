@@ -1,14 +1,15 @@
-//! The program under the names `etcdctl` and `etcdutl`, and Go's way of setting switches.
+//! The program under the names `etcdctl` and `etcdutl`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Result, anyhow, ensure};
-use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
-use serde_json::json;
+use clap::builder::BoolishValueParser;
+use clap::error::{ContextKind, ErrorKind};
+use clap::parser::ValueSource;
+use clap::{ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use synod_front::service::ETCD_VERSION;
-use synod_member::config::{Kind, all_flags};
 use synod_member::recover::examine;
 use synod_member::restore::{Hash, Image};
 
@@ -17,12 +18,13 @@ use super::options::{self, Options};
 use super::snapshot::Snapshot;
 use super::style::{Format, Style};
 use super::target::Target;
-use super::usage::exit_code;
-use super::{Command, maintenance, print, snapshot};
+use super::usage::{etcdctl_status, exit_code};
+use super::words::{self, Dialect};
+use super::{Command, etcdctl_json, maintenance, print, snapshot};
 
 /// A command-line client for etcd's v3 API
 #[derive(Parser)]
-#[command(name = "etcdctl", disable_version_flag = true)]
+#[command(name = "etcdctl", disable_version_flag = true, args_override_self = true)]
 struct Etcdctl {
     #[command(flatten)]
     target: Target,
@@ -48,21 +50,29 @@ enum EtcdctlCommand {
     },
 }
 
+/// The command line of `etcdctl`. As there, an empty variable counts as unset, and a switch's variable may be 1 or 0.
+pub(super) fn etcdctl_command() -> clap::Command {
+    Etcdctl::command().mut_args(|arg| {
+        let is_empty = arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
+        let arg = if is_empty { arg.env(None) } else { arg };
+        let is_boolean = matches!(arg.get_action(), ArgAction::SetTrue) || arg.is_require_equals_set();
+        if is_boolean { arg.value_parser(BoolishValueParser::new()) } else { arg }
+    })
+}
+
 /// Runs the program as `etcdctl`.
 pub(crate) fn etcdctl(words: Vec<OsString>) -> ExitCode {
-    let root = Etcdctl::command();
-    let matches = root.clone().get_matches_from(switches(&root, words));
-    let parsed = Etcdctl::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let Etcdctl { mut target, options, command } = parsed;
+    let root = etcdctl_command();
+    let (Etcdctl { mut target, options, command }, matches) = parse(&root, words);
+    Style { format: target.write_out, hex: target.hex, is_etcdctl: true }.set();
     if options.is_debugging() {
         options::print_values(&root, &matches);
     }
-    if let Err(error) = options.apply(&mut target) {
+    let has_timeout = matches.value_source("command_timeout") != Some(ValueSource::DefaultValue);
+    if let Err(error) = options.apply(&mut target, has_timeout) {
         print::complain(&error);
         return exit_code(&error);
     }
-    let style = Style { format: target.write_out, hex: target.hex, is_etcdctl: true };
-    style.set();
     match command {
         EtcdctlCommand::Client(command) => super::run(&target, &command),
         EtcdctlCommand::Check(check) => super::run_check(&target, &check),
@@ -83,7 +93,7 @@ fn complete<P: CommandFactory>(shell: clap_complete::Shell, name: &str) -> ExitC
 
 /// Administration of snapshots and data folders without a running member
 #[derive(Parser)]
-#[command(name = "etcdutl", disable_version_flag = true)]
+#[command(name = "etcdutl", disable_version_flag = true, args_override_self = true)]
 struct Etcdutl {
     /// How results are printed
     #[arg(short = 'w', long, global = true, value_enum, default_value = "simple")]
@@ -139,7 +149,7 @@ enum Offline {
 
 /// Runs the program as `etcdutl`.
 pub(crate) fn etcdutl(words: Vec<OsString>) -> ExitCode {
-    let Etcdutl { write_out, command } = parse(words);
+    let (Etcdutl { write_out, command }, _) = parse(&Etcdutl::command(), words);
     Style { format: write_out, hex: false, is_etcdctl: true }.set();
     let format = write_out.of_rows();
     let outcome = match command {
@@ -183,122 +193,62 @@ fn hash_kv(format: Format, file: &Path, revision: i64) -> Result<ExitCode> {
     );
     let hash = store.view().hash_kv(revision).map_err(|error| anyhow!("{}: {error}", file.display()))?;
     let row = [hash.hash.to_string(), hash.hash_revision.to_string(), hash.compact_revision.to_string()];
-    match format {
-        Format::Json => {
-            let told = json!({
-                "hash": hash.hash,
-                "hashRevision": hash.hash_revision,
-                "compactRevision": hash.compact_revision,
-            });
-            print::say(&told.to_string());
+    match Style::get().format {
+        Format::Fields => {
+            for (name, value) in ["Hash", "Hash revision", "Compact revision"].into_iter().zip(row) {
+                print::say(&format!("\"{name}\" : {value}"));
+            }
+        }
+        Format::Json | Format::Protobuf => {
+            print::say(&etcdctl_json::object(
+                ["hash", "hashRevision", "compactRevision"].into_iter().zip(row),
+            ));
         }
         _ => print::rows(format, &["hash", "hash revision", "compact revision"], vec![row.to_vec()]),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn parse<P: CommandFactory + FromArgMatches>(words: Vec<OsString>) -> P {
-    let command = P::command();
-    let matches = command.clone().get_matches_from(switches(&command, words));
-    P::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
-}
-
-/// Accepts switches as Go's tools do: `--prefix=true` is `--prefix`, and `--prefix=false` is nothing.
-pub(crate) fn switches(root: &clap::Command, words: Vec<OsString>) -> Vec<OsString> {
-    let mut path = vec![root];
-    let mut result = Vec::with_capacity(words.len());
-    let mut words = words.into_iter();
-    result.extend(words.next());
-    for word in words.by_ref() {
-        let text = word.to_str().unwrap_or_default();
-        if text == "--" {
-            result.push(word);
-            break;
-        }
-        let command = path[path.len() - 1];
-        if let Some(inner) = command.find_subcommand(text) {
-            path.push(inner);
-        }
-        let switch = text.strip_prefix("--").and_then(|text| text.split_once('='));
-        let is_switch = |name: &str| {
-            let mut all = path.iter().flat_map(|command| command.get_arguments());
-            all.any(|arg| arg.get_long() == Some(name) && matches!(arg.get_action(), ArgAction::SetTrue))
-        };
-        match switch.filter(|(name, _)| is_switch(name)) {
-            Some((name, "1" | "t" | "T" | "true" | "TRUE" | "True")) => {
-                result.push(format!("--{name}").into())
-            }
-            Some((_, "0" | "f" | "F" | "false" | "FALSE" | "False")) => {}
-            _ => result.push(word),
-        }
-    }
-    result.extend(words);
-    // `endpoint --cluster status`: etcdctl takes the flag in front of the subcommand, too.
-    if let Some(at) = result.windows(3).position(|three| three[0] == "endpoint" && three[1] == "--cluster") {
-        result.swap(at + 1, at + 2);
-    }
-    file_first(&mut result);
-    result
-}
-
-/// `snapshot restore FLAGS FILE` becomes `snapshot restore FILE FLAGS`: the flags are those of the member, too, which
-/// clap does not know.
-fn file_first(words: &mut [OsString]) {
-    const OWN_SWITCHES: [&str; 4] = ["mark-compacted", "skip-hash-check", "help", "h"];
-    let is = |place: usize, word: &str| words.get(place).is_some_and(|it| it == word);
-    let Some(from) = (2..words.len()).find(|at| is(at - 2, "snapshot") && is(at - 1, "restore")) else {
-        return;
+/// Parses a command line, or exits as etcd's tools do.
+fn parse<P: FromArgMatches>(root: &clap::Command, words: Vec<OsString>) -> (P, ArgMatches) {
+    let words = words::rewrite(root, words, Dialect::Etcd);
+    let matches = root.clone().try_get_matches_from(&words);
+    let error = match matches.and_then(|matches| Ok((P::from_arg_matches(&matches)?, matches))) {
+        Ok(parsed) => return parsed,
+        Err(error) => error,
     };
-    let mut is_value = false;
-    let is_file = |word: &OsString| {
-        let word = word.to_str().unwrap_or_default();
-        let Some(flag) = word.strip_prefix('-').filter(|_| !is_value) else {
-            return !std::mem::take(&mut is_value);
-        };
-        let name = flag.strip_prefix('-').unwrap_or(flag);
-        let is_switch = all_flags().any(|known| known.name == name && known.kind == Kind::Switch);
-        is_value = !name.contains('=') && !is_switch && !OWN_SWITCHES.contains(&name);
-        false
-    };
-    if let Some(file) = words[from..].iter().position(is_file) {
-        words[from..=from + file].rotate_right(1);
+    match error.kind() {
+        // A group of commands prints its help, and succeeds.
+        ErrorKind::MissingSubcommand | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            let asked = root.clone().try_get_matches_from(words.into_iter().chain(["--help".into()]));
+            asked.err().unwrap_or(error).exit()
+        }
+        _ if !error.use_stderr() => error.exit(),
+        _ => {
+            eprint!("Error: {}", error.to_string().trim_start_matches("error: "));
+            std::process::exit(usage_status(&error).into())
+        }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Switches take a value, flags with values keep theirs, and nothing behind `--` is touched.
-    #[test]
-    fn switches_take_values() {
-        let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
-        let command = Etcdctl::command();
-        let line = "etcdctl --hex=true get --prefix=true --keys-only=false --limit=1 -- --prefix=true";
-        assert_eq!(
-            switches(&command, words(line)),
-            words("etcdctl --hex get --prefix --limit=1 -- --prefix=true")
-        );
-        assert_eq!(switches(&command, words("etcdctl get --prefix=x")), words("etcdctl get --prefix=x"));
-    }
-
-    /// The file of `snapshot restore` may stand anywhere among the flags.
-    #[test]
-    fn the_file_comes_first() {
-        for (given, expected) in [
-            ("snapshot restore --data-dir d f --name=n", "snapshot restore f --data-dir d --name=n"),
-            (
-                "snapshot restore --mark-compacted --pre-vote f",
-                "snapshot restore f --mark-compacted --pre-vote",
-            ),
-            ("snapshot restore f --name n", "snapshot restore f --name n"),
-            ("snapshot restore --help", "snapshot restore --help"),
-            ("put snapshot restore", "put snapshot restore"),
-        ] {
-            let split = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
-            let mut words = split(given);
-            file_first(&mut words);
-            assert_eq!(words, split(expected));
+/// etcdctl exits with 1 if its flag parser objects, and with 4 or 128 if the command does.
+fn usage_status(error: &clap::Error) -> u8 {
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let argument = context(ContextKind::InvalidArg);
+    let is_flag = argument.starts_with('-') && !argument.starts_with("--lease");
+    match error.kind() {
+        ErrorKind::InvalidSubcommand => etcdctl_status::ERROR,
+        ErrorKind::InvalidValue if is_flag && !context(ContextKind::InvalidValue).is_empty() => {
+            etcdctl_status::BAD_FEATURE
         }
+        ErrorKind::InvalidValue
+        | ErrorKind::ValueValidation
+        | ErrorKind::UnknownArgument
+        | ErrorKind::TooManyValues
+            if is_flag =>
+        {
+            etcdctl_status::ERROR
+        }
+        _ => etcdctl_status::BAD_ARGUMENTS,
     }
 }

@@ -6,15 +6,19 @@ use anyhow::{Result, ensure};
 use clap::{ArgAction, ArgMatches, Args, Command};
 
 use super::limits::Limits;
+use super::login::Login;
 use super::print;
 use super::target::{Target, seconds};
 use crate::discovery;
+
+/// etcdctl's default of --command-timeout, for which it waits until an endpoint listens.
+const LISTENER_WAIT: Duration = Duration::from_secs(5);
 
 /// The flags.
 #[derive(Args, Debug)]
 pub(super) struct Options {
     /// Show this token instead of logging in with --user
-    #[arg(long, global = true, env = "ETCDCTL_AUTH_JWT_TOKEN", hide_env_values = true, value_name = "TOKEN", conflicts_with_all = ["login-user", "login-password"])]
+    #[arg(long, global = true, env = "ETCDCTL_AUTH_JWT_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     auth_jwt_token: Option<String>,
     /// Print the flags, and every attempt to connect, to standard error
     #[arg(long, global = true, env = "ETCDCTL_DEBUG")]
@@ -57,15 +61,17 @@ impl Options {
     ///
     /// # Errors
     /// If the SRV records cannot be had.
-    pub(super) fn apply(self, target: &mut Target) -> Result<()> {
+    pub(super) fn apply(self, target: &mut Target, has_timeout: bool) -> Result<()> {
         let span = |seconds: f64| Duration::from_secs_f64(seconds.clamp(0.0, 86_400.0));
         synod_load::client::set_keep_alive(span(self.keepalive_time), span(self.keepalive_timeout));
-        if let Some(token) = self.auth_jwt_token {
+        if let Some(token) = self.auth_jwt_token.filter(|token| !token.is_empty()) {
+            target.login = Login::default();
             synod_load::login::register_token(token);
         }
         target.security.is_forced = !self.insecure_transport;
         target.limits = Limits {
             is_debugging: self.debug,
+            listener_wait: if has_timeout { span(target.command_timeout) } else { LISTENER_WAIT },
             request_bytes_max: self.max_request_bytes,
             answer_bytes_max: self.max_recv_bytes,
         };

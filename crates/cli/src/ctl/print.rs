@@ -124,6 +124,14 @@ pub(super) fn pair(pair: &KeyValue) {
     plain(&pair.value);
 }
 
+/// Prints a value alone.
+pub(super) fn value(value: &[u8]) {
+    match Style::get().hex && Style::get().is_etcdctl {
+        true => line(response::hexadecimal(value).as_bytes()),
+        false => plain(value),
+    }
+}
+
 /// Prints a value or other client data.
 pub(crate) fn plain(bytes: &[u8]) {
     match io::stdout().is_terminal() {
@@ -134,11 +142,39 @@ pub(crate) fn plain(bytes: &[u8]) {
 
 /// Prints a table with a header.
 pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>) {
+    if Style::get().is_etcdctl {
+        return say(&boxed(head, &rows));
+    }
     let mut table = Table::new();
     table.load_preset(presets::ASCII_FULL_CONDENSED).set_header(head.iter().map(|word| word.to_uppercase()));
     // Tables are for people, so control characters are always escaped.
     table.add_rows(rows.iter().map(|row| row.iter().map(|cell| harmless(cell.as_bytes()))));
     line(table.to_string().as_bytes());
+}
+
+/// A table as etcd's tools draw it: the header centred, the rows aligned to the right.
+fn boxed(head: &[&str], rows: &[Vec<String>]) -> String {
+    let rows: Vec<Vec<String>> =
+        rows.iter().map(|row| row.iter().map(|cell| harmless(cell.as_bytes())).collect()).collect();
+    let width = |column: usize| {
+        rows.iter().map(|row| row[column].chars().count()).fold(head[column].len(), usize::max)
+    };
+    let widths: Vec<usize> = (0..head.len()).map(width).collect();
+    let rule = |[left, middle, right]: [&str; 3]| {
+        let parts: Vec<String> = widths.iter().map(|width| "─".repeat(width + 2)).collect();
+        format!("{left}{}{right}", parts.join(middle))
+    };
+    let centred = head.iter().zip(&widths).map(|(name, width)| format!("│ {:^width$} ", name.to_uppercase()));
+    let mut lines = vec![rule(["┌", "┬", "┐"]), centred.collect::<String>() + "│"];
+    lines.extend((!rows.is_empty()).then(|| rule(["├", "┼", "┤"])));
+    for row in &rows {
+        lines.push(
+            row.iter().zip(&widths).map(|(cell, width)| format!("│ {cell:>width$} ")).collect::<String>()
+                + "│",
+        );
+    }
+    lines.push(rule(["└", "┴", "┘"]));
+    lines.join("\n")
 }
 
 /// Prints rows as a table, or as lines with commas.
@@ -175,6 +211,20 @@ pub(super) fn parse_hex(word: &str) -> Result<u64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The comparison with etcdctl ignores the width of columns, so this checks it.
+    #[test]
+    fn cells_are_aligned_as_by_etcdctl() {
+        let table = boxed(&["id", "is learner"], &[vec!["abcde".to_owned(), "false".to_owned()]]);
+        let expected = [
+            "┌───────┬────────────┐",
+            "│  ID   │ IS LEARNER │",
+            "├───────┼────────────┤",
+            "│ abcde │      false │",
+            "└───────┴────────────┘",
+        ];
+        assert_eq!(table, expected.join("\n"));
+    }
 
     /// Control characters in keys and values are escaped; other text is unchanged.
     #[test]

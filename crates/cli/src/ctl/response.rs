@@ -1,4 +1,4 @@
-//! How responses are written for programs: JSON in etcdctl's shapes, `-w fields` and `-w protobuf`.
+//! How responses are written for programs: the JSON of `synod`, `-w fields` and `-w protobuf`.
 
 use anyhow::Result;
 use prost::Message;
@@ -6,14 +6,17 @@ use prost_reflect::{DynamicMessage, ReflectMessage, SerializeOptions, Value as F
 use serde_json::{Value, json};
 use synod_api::Method;
 
+use super::etcdctl_json;
 use super::style::{Format, Style};
-use super::usage::Usage;
+use super::usage::{Usage, etcdctl_status, with_status};
 
 /// What is written to standard output for a response.
 pub(super) fn written(method: Method, answer: &impl Message) -> Result<Vec<u8>> {
     let text = match Style::get().format {
         Format::Protobuf => return Ok(answer.encode_to_vec()),
+        Format::Fields if Style::get().is_etcdctl => return Ok(fields(method, answer)?.into_bytes()),
         Format::Fields => fields(method, answer)?.trim_end_matches('\n').to_owned(),
+        _ if Style::get().is_etcdctl => etcdctl_json::response(method, answer)?,
         _ => text(method, answer)?,
     };
     Ok((text + "\n").into_bytes())
@@ -28,7 +31,7 @@ pub(super) fn written_of_each(
     let text = match Style::get().format {
         Format::Protobuf => {
             let why = "protobuf is not supported as output format of several endpoints";
-            return Err(Usage(why.to_owned()).into());
+            return Err(with_status(etcdctl_status::BAD_FEATURE, Usage(why.to_owned()).into()));
         }
         Format::Fields => {
             let each = answers.iter().map(|(endpoint, answer)| {
@@ -39,6 +42,17 @@ pub(super) fn written_of_each(
                 Ok(format!("{header}\"Endpoint\" : {}\n{rest}\n", quoted(endpoint.as_bytes())))
             });
             each.collect::<Result<String>>()?
+        }
+        _ if Style::get().is_etcdctl => {
+            let each = answers.iter().map(|(endpoint, answer)| {
+                let members = [
+                    ("Endpoint", etcdctl_json::string(endpoint)),
+                    (name, etcdctl_json::response(method, answer)?),
+                ];
+                Ok(etcdctl_json::object(members))
+            });
+            let each = each.collect::<Result<Vec<_>>>()?;
+            if each.is_empty() { "null\n".to_owned() } else { etcdctl_json::array(each) + "\n" }
         }
         _ => {
             let each = answers
@@ -71,78 +85,46 @@ fn text(method: Method, answer: &impl Message) -> Result<String> {
 }
 
 fn options() -> SerializeOptions {
-    SerializeOptions::new()
-        .use_proto_field_name(true)
-        .stringify_64_bit_integers(false)
-        .use_enum_numbers(Style::get().is_etcdctl)
+    SerializeOptions::new().use_proto_field_name(true).stringify_64_bit_integers(false)
 }
 
 /// A response as JSON, with the field names of the protocol, and numbers as numbers.
 pub(super) fn value(method: Method, answer: &impl Message) -> Result<Value> {
-    let exact = Style::get().is_etcdctl;
     let message = DynamicMessage::decode(method.output(), &answer.encode_to_vec()[..])?;
     let mut value = message.serialize_with_options(serde_json::value::Serializer, &options())?;
-    reshape(method, &mut value, exact);
+    reshape(method, &mut value);
     Ok(value)
 }
 
-/// etcdctl prints some responses as its client library holds them, not as they are in the protocol.
-fn reshape(method: Method, value: &mut Value, exact: bool) {
+/// Adds to the responses about leases the fields that etcdctl prints in place of the protocol's.
+fn reshape(method: Method, value: &mut Value) {
     let Value::Object(fields) = value else { return };
-    let taken = |fields: &mut serde_json::Map<String, Value>, name: &str, otherwise: Value| {
-        fields.remove(name).unwrap_or(otherwise)
-    };
-    match method {
-        Method::LeaseGrant | Method::LeaseKeepAlive | Method::LeaseTimeToLive | Method::LeaseLeases => {
-            if let Some(Value::Object(header)) = fields.get("header").cloned() {
-                fields.extend(header);
-            }
-            if exact {
-                fields.remove("header");
-            }
-            if method == Method::LeaseGrant {
-                fields.entry("Error").or_insert(json!(""));
-            }
-            if method == Method::LeaseTimeToLive {
-                for (old, new, otherwise) in [
-                    ("ID", "id", json!(0)),
-                    ("TTL", "ttl", json!(0)),
-                    ("grantedTTL", "granted-ttl", json!(0)),
-                    ("keys", "keys", Value::Null),
-                ] {
-                    let told = fields.get(old).cloned().unwrap_or(otherwise);
-                    if exact {
-                        fields.remove(old);
-                    }
-                    fields.insert(new.to_owned(), told);
-                }
-            }
-            if let Some(Value::Array(leases)) = fields.get_mut("leases") {
-                for lease in leases.iter_mut().filter_map(Value::as_object_mut) {
-                    let id = lease.get("ID").cloned().unwrap_or(json!(0));
-                    if exact {
-                        lease.remove("ID");
-                    }
-                    lease.insert("id".to_owned(), id);
-                }
-            }
+    if !matches!(
+        method,
+        Method::LeaseGrant | Method::LeaseKeepAlive | Method::LeaseTimeToLive | Method::LeaseLeases
+    ) {
+        return;
+    }
+    if let Some(Value::Object(header)) = fields.get("header").cloned() {
+        fields.extend(header);
+    }
+    if method == Method::LeaseGrant {
+        fields.entry("Error").or_insert(json!(""));
+    }
+    if method == Method::LeaseTimeToLive {
+        for (old, new, otherwise) in [
+            ("ID", "id", json!(0)),
+            ("TTL", "ttl", json!(0)),
+            ("grantedTTL", "granted-ttl", json!(0)),
+            ("keys", "keys", Value::Null),
+        ] {
+            fields.insert(new.to_owned(), fields.get(old).cloned().unwrap_or(otherwise));
         }
-        Method::Txn if exact => {
-            for response in fields.get_mut("responses").and_then(Value::as_array_mut).into_iter().flatten() {
-                *response = json!({ "Response": response.take() });
-            }
+    }
+    if let Some(Value::Array(leases)) = fields.get_mut("leases") {
+        for lease in leases.iter_mut().filter_map(Value::as_object_mut) {
+            lease.insert("id".to_owned(), lease.get("ID").cloned().unwrap_or(json!(0)));
         }
-        Method::Watch if exact => {
-            *value = json!({
-                "Header": taken(fields, "header", json!({})),
-                "Events": taken(fields, "events", json!([])),
-                "CompactRevision": taken(fields, "compact_revision", json!(0)),
-                "Canceled": taken(fields, "canceled", json!(false)),
-                "Created": taken(fields, "created", json!(false)),
-                "CancelReason": taken(fields, "cancel_reason", json!("")),
-            });
-        }
-        _ => {}
     }
 }
 
@@ -155,7 +137,7 @@ pub(super) fn fields(method: Method, answer: &impl Message) -> Result<String> {
 }
 
 fn write_fields(lines: &mut String, prefix: &str, message: &DynamicMessage) {
-    let descriptor = message.descriptor();
+    let (descriptor, is_etcdctl) = (message.descriptor(), Style::get().is_etcdctl);
     let mut all: Vec<_> = descriptor.fields().collect();
     // An event tells the earlier pair first.
     if descriptor.name() == "Event" {
@@ -176,6 +158,13 @@ fn write_fields(lines: &mut String, prefix: &str, message: &DynamicMessage) {
                 _,
             ) => {}
             (_, _) if is_unset => {}
+            ("roles", Field::List(roles)) if is_etcdctl && descriptor.name() == "AuthRoleListResponse" => {
+                let roles = roles
+                    .iter()
+                    .filter_map(Field::as_str)
+                    .map(|role| format!(" {}", quoted(role.as_bytes())));
+                lines.push_str(&format!("\"Roles\" :{}\n", roles.collect::<String>()));
+            }
             (name, Field::Message(inner)) => write_fields(lines, prefix_of(name, prefix), inner),
             (name, Field::List(list)) => {
                 for item in list {
@@ -244,7 +233,8 @@ fn write_field(
         Field::Bool(truth) => truth.to_string(),
         other => format!("{other:?}"),
     };
-    lines.push_str(&format!("\"{prefix}{name}\" : {text}\n"));
+    let gap = if name == "PermType" && Style::get().is_etcdctl { "  " } else { " " };
+    lines.push_str(&format!("\"{prefix}{name}\" :{gap}{text}\n"));
 }
 
 /// Bytes between quotes, escaped as Go's `%q` does.
@@ -262,13 +252,21 @@ pub(super) fn quoted(bytes: &[u8]) -> String {
                 '\x0b' => text.push_str("\\v"),
                 '\x0c' => text.push_str("\\f"),
                 _ if letter.is_ascii_control() => text.push_str(&format!("\\x{:02x}", letter as u32)),
-                _ if letter.is_control() => text.push_str(&format!("\\u{:04x}", letter as u32)),
+                _ if letter.is_control() || is_invisible(letter) => {
+                    text.push_str(&format!("\\u{:04x}", letter as u32))
+                }
                 _ => text.push(letter),
             }
         }
         chunk.invalid().iter().for_each(|byte| text.push_str(&format!("\\x{byte:02x}")));
     }
     text + "\""
+}
+
+/// The spaces and formatting characters that Go does not count as printable.
+fn is_invisible(letter: char) -> bool {
+    (letter.is_whitespace() && letter != ' ')
+        || matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
 /// Bytes as `--hex` prints them.

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
+use bytes::Bytes;
 use clap::{Subcommand, ValueEnum};
 use synod_api::Method;
 use synod_api::authpb::Permission;
@@ -13,7 +14,7 @@ use synod_load::client::Client;
 use super::change::{change, list};
 use super::kv::{Keys, prefix_end};
 use super::print;
-use super::style::Format;
+use super::style::{Format, Style};
 use super::target::Connection;
 
 /// `synod role`
@@ -41,6 +42,7 @@ pub(crate) enum Role {
         /// Name of the role
         role: String,
         /// What it allows
+        #[arg(ignore_case = true)]
         access: Access,
         #[command(flatten)]
         keys: Keys,
@@ -84,7 +86,7 @@ pub(super) async fn run(connection: &Connection, role: &Role) -> Result<ExitCode
             list(connection, client, Method::RoleList, &pb::AuthRoleListRequest {}, names).await?;
         }
         Role::GrantPermission { role, access, keys } => {
-            let (key, range_end) = keys.range()?;
+            let (key, range_end) = permitted(keys)?;
             let perm_type = match access {
                 Access::Read => Type::Read,
                 Access::Write => Type::Write,
@@ -96,11 +98,11 @@ pub(super) async fn run(connection: &Connection, role: &Role) -> Result<ExitCode
             change(connection, client, Method::RoleGrantPermission, &request, done).await?;
         }
         Role::RevokePermission { role, keys } => {
-            let (key, range_end) = keys.range()?;
+            let (key, range_end) = permitted(keys)?;
             let what = match &range_end[..] {
-                [] => format!("key {}", String::from_utf8_lossy(&key)),
-                [0] => format!("range [{}, <open ended>", String::from_utf8_lossy(&key)),
-                end => format!("range [{}, {})", String::from_utf8_lossy(&key), String::from_utf8_lossy(end)),
+                [] => format!("key {}", keys.given()),
+                [0] => format!("range [{}, <open ended>", keys.given()),
+                end => format!("range [{}, {})", keys.given(), String::from_utf8_lossy(end)),
             };
             let done = |_: &pb::AuthRoleRevokePermissionResponse| {
                 format!("Permission of {what} is revoked from role {role}")
@@ -110,6 +112,12 @@ pub(super) async fn run(connection: &Connection, role: &Role) -> Result<ExitCode
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The keys of a permission; an empty key stands for the smallest one.
+fn permitted(keys: &Keys) -> Result<(Bytes, Bytes)> {
+    let (key, range_end) = keys.range()?;
+    Ok((if key.is_empty() { Bytes::from_static(b"\0") } else { key }, range_end))
 }
 
 /// The interval of a permission, as etcdctl prints it.
@@ -134,6 +142,9 @@ pub(super) async fn show(connection: &Connection, client: &mut Client, name: &st
     print::say(&format!("Role {name}"));
     for (title, other) in [("KV Read:", Type::Write), ("KV Write:", Type::Read)] {
         print::say(title);
+        if name == "root" && answer.perm.is_empty() && Style::get().is_etcdctl {
+            print::say("\t[, <open ended>");
+        }
         let allowed = answer.perm.iter().filter(|permission| permission.perm_type != i32::from(other));
         allowed.for_each(|permission| print::say(&format!("\t{}", interval(permission))));
     }

@@ -60,7 +60,7 @@ pub(super) async fn of_endpoints(connection: &Connection, asked: &Asked) -> Resu
     let row = |(endpoint, answer): Answer| {
         let unused = match answer.db_size {
             0 => 0,
-            size => (size - answer.db_size_in_use).max(0) * 100 / size,
+            size => (100 - answer.db_size_in_use * 100 / size).max(0),
         };
         let mut row = vec![endpoint, print::hex(member(&answer))];
         row.extend([answer.version.clone(), answer.storage_version.clone()]);
@@ -96,7 +96,7 @@ fn standing(answer: &pb::StatusResponse) -> [String; 5] {
 /// Asks the endpoints; a success if all have answered.
 async fn ask(connection: &Connection, asked: &Asked) -> Result<(Vec<Answer>, ExitCode)> {
     let endpoints = asked.whom.endpoints(connection).await?;
-    let answers: Vec<Answer> = ask_each(connection, &endpoints, Method::Status, &pb::StatusRequest {}).await;
+    let (answers, _) = ask_each(connection, &endpoints, Method::Status, &pb::StatusRequest {}).await;
     let code = all_of(answers.len(), &endpoints);
     Ok((answers, code))
 }
@@ -113,9 +113,11 @@ fn show(format: Format, answers: Vec<Answer>, head: &[&str], row: fn(Answer) -> 
 fn status_fields(endpoint: &str, answer: &pb::StatusResponse) -> String {
     let header = answer.header.unwrap_or_default();
     let downgrade = answer.downgrade_info.clone().unwrap_or_default();
+    let id =
+        |id: u64| if Style::get().hex && Style::get().is_etcdctl { print::hex(id) } else { id.to_string() };
     let fields = [
-        ("ClusterID", header.cluster_id.to_string()),
-        ("MemberID", header.member_id.to_string()),
+        ("ClusterID", id(header.cluster_id)),
+        ("MemberID", id(header.member_id)),
         ("Revision", header.revision.to_string()),
         ("RaftTerm", header.raft_term.to_string()),
         ("Version", response::quoted(answer.version.as_bytes())),

@@ -75,20 +75,16 @@ pub(crate) struct Target {
 
 /// Parses seconds, or a duration with a unit as etcdctl accepts it.
 pub(super) fn seconds(word: &str) -> Result<f64, String> {
-    // Longer units first: `ms` ends with `s`.
-    let units = [("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
-    let unit = units.into_iter().find_map(|(unit, length)| Some((word.strip_suffix(unit)?, length)));
-    let (number, length) = unit.unwrap_or((word, 1.0));
-    let number: Result<f64, _> = number.parse();
-    number
-        .map(|number| number * length)
-        .map_err(|_| "allowed is a span such as 10, 10s, 500ms or 1m".to_owned())
+    let plain = word.parse().ok().filter(|seconds: &f64| seconds.is_finite());
+    let seconds = plain.or_else(|| Some(synod_front::values::duration("", word).ok()?.as_secs_f64()));
+    seconds.ok_or_else(|| "allowed is a span such as 10, 10s, 500ms or 1m".to_owned())
 }
 
-/// An endpoint `HOST:PORT`, as given. The host name is resolved for each new connection.
+/// An endpoint `HOST:PORT`. The host name is resolved for each new connection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Endpoint {
     authority: String,
+    given: String,
     /// Whether the scheme says that it has TLS; `None` without a scheme.
     tls: Option<bool>,
 }
@@ -121,7 +117,12 @@ impl Endpoint {
         }
         // As in etcd's tools, an empty host is this machine.
         let authority = format!("{}:{port}", if host.is_empty() { "localhost" } else { host });
-        Ok(Endpoint { authority, tls })
+        Ok(Endpoint { authority, given: word.to_owned(), tls })
+    }
+
+    /// The endpoint as the user wrote it, with its scheme.
+    pub(super) fn as_given(&self) -> &str {
+        &self.given
     }
 
     /// The host that a certificate must be for.
@@ -139,7 +140,7 @@ impl Endpoint {
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.authority)
+        out.write_str(if Style::get().is_etcdctl { self.as_given() } else { &self.authority })
     }
 }
 
@@ -153,9 +154,9 @@ fn side(target: &Target, endpoints: &[Endpoint]) -> Result<Option<Arc<ClientSide
 pub(super) struct Connection {
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) format: Format,
-    timeout: Duration,
+    pub(super) timeout: Duration,
     dial_timeout: Option<Duration>,
-    limits: Limits,
+    pub(super) limits: Limits,
     /// For endpoints with TLS.
     side: Option<Arc<ClientSide>>,
     /// Whether endpoints without a scheme have TLS.
@@ -169,12 +170,20 @@ impl Connection {
                 format!("--command-timeout={}: allowed is 0.001 to 86400 seconds", target.command_timeout);
             return Err(Usage(why).into());
         }
-        let endpoints = target.endpoints.iter().map(|word| Endpoint::parse(word)).collect::<Result<Vec<_>>>();
+        // A list that a script has joined often ends with a comma.
+        let words = target.endpoints.iter().filter(|word| !word.trim().is_empty());
+        let endpoints = words.map(|word| Endpoint::parse(word)).collect::<Result<Vec<_>>>();
         let endpoints = endpoints.map_err(|wrong| Usage(format!("{wrong:#}")))?;
+        if endpoints.is_empty() {
+            return Err(Usage("--endpoints is empty; give at least one HOST:PORT".to_owned()).into());
+        }
         target.login.register()?;
         Ok(Connection {
             format: target.write_out.of_rows(),
-            dial_timeout: target.dial_timeout.map(Duration::from_secs_f64),
+            dial_timeout: target
+                .dial_timeout
+                .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
+                .filter(|timeout| !timeout.is_zero()),
             limits: target.limits,
             side: side(target, &endpoints)?,
             prefers_tls: target.security.is_wanted(),
@@ -194,9 +203,34 @@ impl Connection {
         endpoints: &[Endpoint],
         metadata: Vec<(String, String)>,
     ) -> Result<Client> {
+        let begun = Instant::now();
+        loop {
+            let mut reasons = Vec::new();
+            if let Some(client) = self.try_each(endpoints, &metadata, &mut reasons).await? {
+                return Ok(client);
+            }
+            if !reasons.iter().any(is_not_listening) || begun.elapsed() >= self.limits.listener_wait {
+                let all: Vec<String> = endpoints.iter().map(Endpoint::to_string).collect();
+                let reasons: Vec<String> = reasons.iter().map(|reason| format!("{reason:#}")).collect();
+                return Err(timed_out(format!(
+                    "is a member running at {}? (--endpoints says where): {}",
+                    all.join(", "),
+                    reasons.join("; ")
+                )));
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Tries each endpoint once; `reasons` gets the error of each that fails.
+    async fn try_each(
+        &self,
+        endpoints: &[Endpoint],
+        metadata: &[(String, String)],
+        reasons: &mut Vec<anyhow::Error>,
+    ) -> Result<Option<Client>> {
         // Each endpoint gets a share of the timeout, so that one that drops packets does not exclude the others.
         let part = self.dial_timeout.unwrap_or(self.timeout / endpoints.len().max(1) as u32);
-        let mut reasons = Vec::new();
         for endpoint in endpoints {
             let connecting = async {
                 let addresses = endpoint.addresses().await?;
@@ -205,22 +239,27 @@ impl Connection {
                         self.side.as_ref().ok_or_else(|| anyhow!("{endpoint} needs TLS: set --cacert"))?;
                     tls::register(&addresses, endpoint.host(), side);
                 }
-                Client::connect(&addresses, metadata.clone()).await
+                Client::connect(&addresses, metadata.to_vec()).await
             };
             self.limits.debug(|| format!("connecting to {endpoint}"));
             match tokio::time::timeout(part, connecting).await {
-                Ok(Ok(client)) => return Ok(client),
+                Ok(Ok(client)) => return Ok(Some(client)),
                 // Another endpoint would refuse the user, too.
-                Ok(Err(error)) if error.is::<CallError>() => return Err(explain(error.downcast()?, "")),
+                Ok(Err(error)) if error.is::<CallError>() => {
+                    let mut error = explain(error.downcast()?, "");
+                    if let Some(refusal) = error.downcast_mut::<Refusal>() {
+                        refusal.is_of_login = true;
+                    }
+                    return Err(error);
+                }
                 Ok(Err(error)) => {
                     self.limits.debug(|| format!("{endpoint}: {error:#}"));
-                    reasons.push(format!("{error:#}"));
+                    reasons.push(error);
                 }
-                Err(_) => reasons.push(format!("{endpoint} does not take connections")),
+                Err(_) => reasons.push(anyhow!("{endpoint} does not take connections")),
             }
         }
-        let all: Vec<String> = endpoints.iter().map(Endpoint::to_string).collect();
-        bail!("is a member running at {}? (--endpoints says where): {}", all.join(", "), reasons.join("; "))
+        Ok(None)
     }
 
     /// Connects to this endpoint.
@@ -256,34 +295,7 @@ impl Connection {
         match tokio::time::timeout(self.timeout, client.call::<M>(method, request)).await {
             Ok(Ok(answer)) => self.limits.check_answer(answer.encoded_len()).map(|()| answer),
             Ok(Err(error)) => Err(explain(error, "")),
-            Err(_) => bail!(
-                "no answer from {} in {:?}: is there a majority of members? (--command-timeout waits longer)",
-                client.endpoint(),
-                self.timeout
-            ),
-        }
-    }
-
-    /// The same at any endpoint that responds, for long-running commands.
-    pub(super) async fn ask_any<M: Message + Default>(
-        &self,
-        method: Method,
-        request: &impl Message,
-    ) -> Result<M> {
-        let begun = Instant::now();
-        let mut endpoints = self.endpoints.clone();
-        loop {
-            let asking = async {
-                let mut client = self.connect_to(&endpoints, Vec::new()).await?;
-                self.ask(&mut client, method, request).await
-            };
-            match asking.await {
-                Err(_) if begun.elapsed() < self.timeout => {
-                    endpoints.rotate_left(1);
-                    tokio::time::sleep(PAUSE).await;
-                }
-                outcome => return outcome,
-            }
+            Err(_) => Err(no_answer(client, self.timeout)),
         }
     }
 
@@ -298,7 +310,11 @@ impl Connection {
         self.limits.check_request(request.encoded_len())?;
         match tokio::time::timeout(self.timeout, client.call(method, request)).await {
             Ok(answer) => answer.map_err(|error| explain(error, UNDECIDED)),
-            Err(_) => bail!("no answer from {} in {:?}{UNDECIDED}", client.endpoint(), self.timeout),
+            Err(_) => Err(timed_out(format!(
+                "no answer from {} in {:?}{UNDECIDED}",
+                client.endpoint(),
+                self.timeout
+            ))),
         }
     }
 
@@ -309,6 +325,46 @@ impl Connection {
         let request = pb::MemberListRequest { linearizable: false };
         Ok(self.ask::<pb::MemberListResponse>(&mut client, Method::MemberList, &request).await?.members)
     }
+}
+
+/// The error of a read that has timed out.
+pub(super) fn no_answer(client: &Client, limit: Duration) -> anyhow::Error {
+    timed_out(format!(
+        "no answer from {} in {limit:?}: is there a majority of members? (--command-timeout waits longer)",
+        client.endpoint()
+    ))
+}
+
+/// The cluster cannot be reached, or does not respond. Under the name etcdctl the error has etcdctl's text, which scripts
+/// look for, and the cause is logged before it.
+fn timed_out(cause: String) -> anyhow::Error {
+    if !Style::get().is_etcdctl {
+        return anyhow!(cause);
+    }
+    eprintln!("{}", serde_json::json!({ "level": "warn", "msg": cause }));
+    anyhow!("context deadline exceeded")
+}
+
+fn is_not_listening(error: &anyhow::Error) -> bool {
+    let cause = error.root_cause().downcast_ref::<std::io::Error>();
+    cause.is_some_and(|cause| cause.kind() == std::io::ErrorKind::ConnectionRefused)
+}
+
+/// A server's error response.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}{advice}")]
+pub(super) struct Refusal {
+    pub(super) message: String,
+    advice: String,
+    /// Whether the same request may succeed later, or at another member.
+    pub(super) is_transient: bool,
+    /// Whether it was the login that failed.
+    pub(super) is_of_login: bool,
+}
+
+/// The server's message, if the error is its response.
+pub(super) fn refusal(error: &anyhow::Error) -> Option<&str> {
+    error.downcast_ref::<Refusal>().map(|refusal| refusal.message.as_str())
 }
 
 /// Explains an error and the next step.
@@ -341,9 +397,19 @@ pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
                 }
                 () => "",
             };
-            // The code is for programs.
-            let words = words.split(" (gRPC code").next().unwrap_or_default();
-            anyhow!("{words}{next}")
+            let (message, code) = words.split_once(" (gRPC code ").unwrap_or((&words, ""));
+            // Canceled, DeadlineExceeded and Unavailable; without a code, the stream was reset or a proxy answered.
+            let is_transient = matches!(code, "1)" | "4)" | "14)" | "")
+                || [
+                    "too many requests",
+                    "not supported for learner",
+                    "context deadline exceeded",
+                    "context canceled",
+                ]
+                .iter()
+                .any(|reason| message.contains(reason));
+            Refusal { message: message.to_owned(), advice: next.to_owned(), is_transient, is_of_login: false }
+                .into()
         }
     }
 }

@@ -25,8 +25,10 @@ use synod_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion
 use synod_api::etcdserverpb::request_op::Request;
 use synod_api::etcdserverpb::response_op::Response;
 
-use super::style::Format;
+use super::quoting::{word, words};
+use super::style::{Format, Style};
 use super::target::Connection;
+use super::usage::{etcdctl_status, with_status};
 use super::{kv, print};
 
 /// The prompts for the three parts.
@@ -35,6 +37,9 @@ const PARTS: [&str; 3] = [
     "what is done when all of them hold: put, get, del:",
     "what is done otherwise:",
 ];
+
+const ETCDCTL_PARTS: [&str; 3] =
+    ["compares:", "success requests (get, put, del):", "failure requests (get, put, del):"];
 
 /// `synod txn`
 #[derive(Args)]
@@ -55,12 +60,18 @@ pub(crate) struct Txn {
 #[command(no_binary_name = true, disable_help_flag = true, disable_help_subcommand = true)]
 enum Operation {
     Put(kv::Put),
-    Get(kv::Select),
+    Get {
+        #[command(flatten)]
+        select: kv::Select,
+        #[arg(long, default_value = "l", value_parser = ["l", "s"])]
+        consistency: String,
+    },
     Del(kv::Del),
 }
 
 pub(super) async fn run(connection: &Connection, txn: &Txn) -> Result<ExitCode> {
-    let request = parse(&text(txn).context("reading the transaction from standard input")?)?;
+    let request = parse(&text(txn).context("reading the transaction from standard input")?);
+    let request = request.map_err(|error| with_status(etcdctl_status::INVALID_INPUT, error))?;
     let mut client = connection.connect().await?;
     let answer: pb::TxnResponse = connection.change(&mut client, Method::Txn, &request).await?;
     if connection.format == Format::Json {
@@ -75,7 +86,9 @@ pub(super) async fn run(connection: &Connection, txn: &Txn) -> Result<ExitCode> 
                 print::say("OK");
                 put.prev_kv.iter().for_each(print::pair);
             }
-            Some(Response::ResponseRange(range)) if range.kvs.is_empty() && range.count > 0 => {
+            Some(Response::ResponseRange(range))
+                if range.kvs.is_empty() && range.count > 0 && !Style::get().is_etcdctl =>
+            {
                 print::say(&range.count.to_string());
             }
             Some(Response::ResponseRange(range)) => range.kvs.iter().for_each(print::pair),
@@ -92,12 +105,17 @@ pub(super) async fn run(connection: &Connection, txn: &Txn) -> Result<ExitCode> 
 /// Reads standard input; on a terminal with a prompt for each part, until the last one is complete.
 fn text(txn: &Txn) -> std::io::Result<String> {
     let (mut text, input) = (String::new(), std::io::stdin());
-    if !txn.interactive && !input.is_terminal() {
+    let is_etcdctl = Style::get().is_etcdctl;
+    if !txn.interactive && !input.is_terminal() && !is_etcdctl {
         input.lock().read_to_string(&mut text)?;
         return Ok(text);
     }
-    for part in PARTS {
-        eprintln!("{part}");
+    for (ours, theirs) in PARTS.into_iter().zip(ETCDCTL_PARTS) {
+        if !is_etcdctl {
+            eprintln!("{ours}");
+        } else if txn.interactive {
+            print::say(theirs);
+        }
         loop {
             let before = text.len();
             input.read_line(&mut text)?;
@@ -140,44 +158,16 @@ fn parse(text: &str) -> Result<pb::TxnRequest> {
     })
 }
 
-/// Splits a line into words; quotes group them.
-pub(super) fn words(line: &str) -> Result<Vec<String>> {
-    let (mut words, mut word, mut quote, mut any) = (Vec::new(), String::new(), None, false);
-    let mut letters = line.chars();
-    while let Some(letter) = letters.next() {
-        match (letter, quote) {
-            ('\\', Some('"')) => word.extend(letters.next()),
-            (_, Some(open)) if letter == open => quote = None,
-            (_, Some(_)) => word.push(letter),
-            ('"' | '\'', None) => (quote, any) = (Some(letter), true),
-            (' ' | '\t', None) => {
-                if any || !word.is_empty() {
-                    words.push(std::mem::take(&mut word));
-                }
-                any = false;
-            }
-            _ => word.push(letter),
-        }
-    }
-    if quote.is_some() {
-        bail!("a quote is not closed");
-    }
-    if any || !word.is_empty() {
-        words.push(word);
-    }
-    Ok(words)
-}
-
 fn comparison(line: &str) -> Result<pb::Compare> {
     let malformed = || anyhow!("'{line}' is not a comparison like mod(\"key\") > \"0\"");
     let (target, rest) = line.split_once('(').ok_or_else(malformed)?;
-    let (key, rest) = rest.rsplit_once(')').ok_or_else(malformed)?;
-    let key = words(key)?.pop().ok_or_else(malformed)?;
-    let mut rest = words(rest)?.into_iter();
+    let (key, rest) = word(rest.trim_start(), |letter| letter == ')' || letter.is_whitespace())?;
+    let mut rest = words(rest.trim_start().strip_prefix(')').ok_or_else(malformed)?)?.into_iter();
     let (Some(sign), Some(value), None) = (rest.next(), rest.next(), rest.next()) else {
         return Err(malformed());
     };
-    let result = match sign.as_str() {
+    let (bytes, value) = (value.as_encoded_bytes(), value.to_string_lossy());
+    let result = match &*sign.to_string_lossy() {
         "=" => CompareResult::Equal,
         "!=" => CompareResult::NotEqual,
         ">" => CompareResult::Greater,
@@ -186,7 +176,7 @@ fn comparison(line: &str) -> Result<pb::Compare> {
     };
     let number = || value.parse::<i64>().map_err(|_| anyhow!("'{value}' is not a whole number"));
     let (target, union) = match target.trim() {
-        "value" | "val" => (CompareTarget::Value, TargetUnion::Value(Bytes::from(value.clone()))),
+        "value" | "val" => (CompareTarget::Value, TargetUnion::Value(Bytes::copy_from_slice(bytes))),
         "create" | "c" => (CompareTarget::Create, TargetUnion::CreateRevision(number()?)),
         "mod" | "m" => (CompareTarget::Mod, TargetUnion::ModRevision(number()?)),
         "version" | "ver" => (CompareTarget::Version, TargetUnion::Version(number()?)),
@@ -221,7 +211,9 @@ fn operation(line: &str) -> Result<pb::RequestOp> {
             let missing = || Err(anyhow!("'{line}' wants a VALUE: standard input is the transaction itself"));
             Request::RequestPut(put.request(missing)?)
         }
-        Operation::Get(get) => Request::RequestRange(get.request()?),
+        Operation::Get { select, consistency } => {
+            Request::RequestRange(pb::RangeRequest { serializable: consistency == "s", ..select.request()? })
+        }
         Operation::Del(del) => Request::RequestDeleteRange(del.request()?),
     };
     Ok(pb::RequestOp { request: Some(request) })

@@ -11,7 +11,7 @@ use synod_load::client::Client;
 
 use super::change::{change, list};
 use super::login::{ask, ask_twice};
-use super::style::Format;
+use super::style::{Format, Style};
 use super::target::Connection;
 use super::{print, roles};
 
@@ -197,7 +197,7 @@ fn new_user(
 async fn get(connection: &Connection, client: &mut Client, name: &str, detail: bool) -> Result<()> {
     let request = pb::AuthUserGetRequest { name: name.to_owned() };
     let answer: pb::AuthUserGetResponse = connection.ask(client, Method::UserGet, &request).await?;
-    if connection.format == Format::Json {
+    if connection.format == Format::Json && !(detail && Style::get().is_etcdctl) {
         return print::json(Method::UserGet, &answer);
     }
     print::say(&format!("User: {name}"));

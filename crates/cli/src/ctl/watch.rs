@@ -1,13 +1,13 @@
 //! The `watch` command.
 //!
-//! If its member fails, it continues at another one, from the revision after the last event.
+//! If its member fails, it continues at another one, or at the same one after its restart, and misses no event.
 
 use std::ffi::OsString;
 use std::io::Write;
 use std::ops::ControlFlow;
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode, ExitStatus, Stdio};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, Parser, value_parser};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -16,14 +16,17 @@ use synod_api::etcdserverpb as pb;
 use synod_api::etcdserverpb::watch_request::RequestUnion;
 use synod_api::mvccpb::event::EventType;
 use synod_api::mvccpb::{Event, KeyValue};
-use synod_load::client::CallError;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
+use super::ends::describe_exit;
 use super::kv::Keys;
 use super::print::{self, Ink};
-use super::style::Format;
-use super::target::{Connection, explain};
-use super::txn::words;
+use super::quoting::words;
+use super::response;
+use super::session::Session;
+use super::style::{Format, Style};
+use super::target::Connection;
+use super::usage::{etcdctl_status, with_status};
 
 /// A longer value is passed to the command by standard input only, because systems limit the size of variables.
 const VARIABLE_MAX: usize = 64 << 10;
@@ -88,7 +91,13 @@ async fn interactive(connection: &Connection) -> Result<ExitCode> {
                 }
             }
             line = lines.recv() => {
-                let Some(line) = line else { return Ok(ExitCode::SUCCESS) };
+                let Some(line) = line else {
+                    let end = anyhow!("error reading watch request line: EOF");
+                    return match Style::get().is_etcdctl {
+                        true => Err(with_status(etcdctl_status::INVALID_INPUT, end)),
+                        false => Ok(ExitCode::SUCCESS),
+                    };
+                };
                 let words = words(&line)?;
                 if words.is_empty() {
                     continue;
@@ -105,6 +114,7 @@ async fn interactive(connection: &Connection) -> Result<ExitCode> {
                         // Those that have ended hear nothing.
                         askers.retain(|asker| asker.send(request.clone()).is_ok());
                     }
+                    _ if Style::get().is_etcdctl => eprintln!("Invalid command {line} (only support watch)"),
                     _ => eprintln!("Invalid command {line} (watch and progress supported)"),
                 }
             }
@@ -126,7 +136,7 @@ async fn one(
     asked: &mut UnboundedReceiver<pb::WatchRequest>,
 ) -> Result<ExitCode> {
     let (key, range_end) = watch.keys.range()?;
-    let mut create = pb::WatchCreateRequest {
+    let create = pb::WatchCreateRequest {
         key,
         range_end,
         start_revision: watch.rev,
@@ -134,80 +144,89 @@ async fn one(
         prev_kv: watch.prev_kv,
         ..pb::WatchCreateRequest::default()
     };
-    let mut client = connection.connect().await?;
-    let (mut left, mut heard) = (watch.events.unwrap_or(u64::MAX), false);
-    loop {
-        let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create.clone())) };
-        let mut outcome = Ok(());
-        let ended = client
-            .converse(Method::Watch, &request, asked, |answer: pb::WatchResponse| {
-                let revision = answer.header.as_ref().map_or(0, |header| header.revision);
-                // A watch from a future revision starts there, not at the store's current one.
-                create.start_revision = create.start_revision.max(match answer.events.last() {
-                    Some(event) => event.kv.as_ref().map_or(0, |pair| pair.mod_revision) + 1,
-                    None if answer.created && create.start_revision > 0 => 0,
-                    None => revision + 1,
-                });
-                heard = true;
-                outcome = print_events(connection, watch, &answer);
-                left = left.saturating_sub(answer.events.len() as u64);
-                if left == 0 || outcome.is_err() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-            })
-            .await;
-        outcome?;
-        match ended {
-            // An endpoint that has never responded is not retried.
-            Err(CallError::Lost(_)) if heard => client = connection.connect_again().await?,
-            ended => return ended.map(|()| ExitCode::SUCCESS).map_err(|error| explain(error, "")),
-        }
+    let (mut left, mut outcome) = (watch.events.unwrap_or(u64::MAX), Ok(()));
+    let on_response = |answer: pb::WatchResponse| {
+        outcome = print_events(connection, watch, &answer);
+        left = left.saturating_sub(answer.events.len() as u64);
+        if left == 0 || outcome.is_err() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    };
+    Session::open(connection).await?.watch_with(create, asked, on_response).await?;
+    outcome.map(|()| ExitCode::SUCCESS)
+}
+
+/// Reports a watch that the server has cancelled.
+fn cancelled(connection: &Connection, answer: &pb::WatchResponse) -> Result<()> {
+    let (reason, compacted) = (&answer.cancel_reason, answer.compact_revision);
+    match (Style::get().is_etcdctl, compacted) {
+        (false, 0) => bail!("the watch was cancelled: {reason}"),
+        (false, _) => bail!(
+            "the watch was cancelled: the history before revision {compacted} was given up; begin there, with --rev={compacted}"
+        ),
+        (true, 0) => eprintln!("watch was canceled ({reason})"),
+        (true, _) => eprintln!("watch was canceled (etcdserver: mvcc: required revision has been compacted)"),
     }
+    if connection.format == Format::Json {
+        print::json(Method::Watch, answer)?;
+    }
+    Err(with_status(etcdctl_status::INTERRUPTED, anyhow!("watch is canceled by the server")))
 }
 
 fn print_events(connection: &Connection, watch: &Watch, answer: &pb::WatchResponse) -> Result<()> {
     if answer.canceled {
-        bail!(
-            "the watch was cancelled: {}",
-            match answer.compact_revision {
-                0 => answer.cancel_reason.clone(),
-                revision => format!(
-                    "the history before revision {revision} was given up; begin there, with --rev={revision}"
-                ),
-            }
-        );
+        return cancelled(connection, answer);
     }
-    let json = connection.format == Format::Json;
-    if json && !answer.events.is_empty() {
-        print::json(Method::Watch, answer)?;
-    }
+    let (json, is_etcdctl) = (connection.format == Format::Json, Style::get().is_etcdctl);
+    let revision = answer.header.as_ref().map_or(0, |header| header.revision);
     // An answer to `progress` has no watch's id.
-    let is_notice = watch.progress_notify || answer.watch_id == -1;
-    if !json && answer.events.is_empty() && is_notice && !answer.created {
-        let revision = answer.header.as_ref().map_or(0, |header| header.revision);
+    let is_progress =
+        (watch.progress_notify || answer.watch_id == -1) && answer.events.is_empty() && !answer.created;
+    if is_progress && (!json || is_etcdctl) {
         print::say(&format!("progress notify: {revision}"));
     }
-    for event in &answer.events {
-        if !json {
+    if json && (!answer.events.is_empty() || (is_progress && is_etcdctl)) {
+        print::json(Method::Watch, answer)?;
+    }
+    // etcdctl prints all events of a response before it runs the command for any of them.
+    for events in answer.events.chunks(if is_etcdctl { usize::MAX } else { 1 }) {
+        for event in events.iter().filter(|_| !json) {
             match event.r#type() {
                 EventType::Put => print::inked(Ink::Green, b"PUT"),
                 EventType::Delete => print::inked(Ink::Red, b"DELETE"),
             }
             event.prev_kv.iter().chain(&event.kv).for_each(print::pair);
         }
-        if let (Some((program, words)), Some(pair)) = (watch.command.split_first(), &event.kv) {
-            run_for(program, words, event, pair)
+        let Some((program, words)) = watch.command.split_first() else { continue };
+        for (event, pair) in events.iter().filter_map(|event| Some((event, event.kv.as_ref()?))) {
+            let revision = if is_etcdctl { revision } else { pair.mod_revision };
+            let status = run_for(program, words, event, pair, revision)
                 .with_context(|| format!("cannot run {}", program.to_string_lossy()))?;
+            if is_etcdctl && !status.success() {
+                let words = watch.command.iter().map(|word| response::quoted(word.as_encoded_bytes()));
+                let words = words.collect::<Vec<_>>().join(" ");
+                eprintln!("command [{words}] error ({})", describe_exit(status));
+                std::process::exit(1);
+            }
         }
     }
     Ok(())
 }
 
-/// Runs the command and waits for it, so that events are handled in order. Its exit status is ignored.
-fn run_for(program: &OsString, words: &[OsString], event: &Event, pair: &KeyValue) -> std::io::Result<()> {
-    let quoted = |bytes: &[u8]| format!("{:?}", String::from_utf8_lossy(bytes));
+/// Runs the command and waits for it, so that events are handled in order.
+fn run_for(
+    program: &OsString,
+    words: &[OsString],
+    event: &Event,
+    pair: &KeyValue,
+    revision: i64,
+) -> std::io::Result<ExitStatus> {
+    let quoted = |bytes: &[u8]| match Style::get().is_etcdctl {
+        true => response::quoted(bytes),
+        false => format!("{:?}", String::from_utf8_lossy(bytes)),
+    };
     let mut command = Command::new(program);
     command
         .args(words)
-        .env("ETCD_WATCH_REVISION", pair.mod_revision.to_string())
+        .env("ETCD_WATCH_REVISION", revision.to_string())
         .env("ETCD_WATCH_EVENT_TYPE", quoted(event.r#type().as_str_name().as_bytes()))
         .env("ETCD_WATCH_KEY", quoted(&pair.key));
     if pair.value.len() <= VARIABLE_MAX {
@@ -218,5 +237,5 @@ fn run_for(program: &OsString, words: &[OsString], event: &Event, pair: &KeyValu
         // The command need not read its input.
         let _ = input.write_all(&pair.value);
     }
-    child.wait().map(|_| ())
+    child.wait()
 }

@@ -8,6 +8,7 @@ use prost::Message;
 use synod_api::Method;
 
 use super::print;
+use super::style::Style;
 use super::target::{Connection, Endpoint};
 
 /// The endpoints to ask.
@@ -24,22 +25,24 @@ impl Whom {
             return Ok(connection.endpoints.clone());
         }
         let members = connection.members().await?;
-        members
+        // etcdctl asks at every URL of a member.
+        let each = if Style::get().is_etcdctl { usize::MAX } else { 1 };
+        let urls = members
             .iter()
-            .filter_map(|member| member.client_urls.first())
-            .map(|url| Endpoint::parse(url))
-            .collect()
+            .flat_map(|member| member.client_urls.iter().filter(|url| !url.starts_with("unix")).take(each));
+        urls.map(|url| Endpoint::parse(url)).collect()
     }
 }
 
-/// Asks one endpoint after the other. Reports those that do not respond, and continues.
+/// Asks one endpoint after the other. Reports those that do not respond, and continues; also returns the last
+/// error.
 pub(super) async fn ask_each<M: Message + Default>(
     connection: &Connection,
     endpoints: &[Endpoint],
     method: Method,
     request: &impl Message,
-) -> Vec<(String, M)> {
-    let mut answers = Vec::new();
+) -> (Vec<(String, M)>, Option<anyhow::Error>) {
+    let (mut answers, mut last_error) = (Vec::new(), None);
     for endpoint in endpoints {
         let asked = async {
             let mut client = connection.connect_at(endpoint).await?;
@@ -47,10 +50,17 @@ pub(super) async fn ask_each<M: Message + Default>(
         };
         match asked.await {
             Ok(answer) => answers.push((endpoint.to_string(), answer)),
-            Err(error) => print::complain(&error),
+            Err(error) => {
+                let what = if method == Method::HashKv { "hash" } else { "status" };
+                match Style::get().is_etcdctl {
+                    true => eprintln!("Failed to get the {what} of endpoint {endpoint} ({error:#})"),
+                    false => print::complain(&error),
+                }
+                last_error = Some(error);
+            }
         }
     }
-    answers
+    (answers, last_error)
 }
 
 /// Success if all endpoints responded.
