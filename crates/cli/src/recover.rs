@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::json;
-use synod_member::recover::{Holding, examine};
+use synod_member::recover::{Holding, examine_with_log};
 
 use crate::ctl::print::plain;
 
@@ -20,8 +20,11 @@ use crate::ctl::print::plain;
     synod snapshot restore last.db --name m1 --data-dir /var/lib/synod-new --initial-cluster m1=http://10.0.0.1:2380"
 )]
 pub(crate) struct Options {
-    /// The data folder
+    /// The data directory, or its member/ directory
     folder: PathBuf,
+    /// The directory of the log, if the member ran with --wal-dir
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
     /// Save the state as a snapshot, from which `synod snapshot restore` creates a new cluster
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
@@ -38,7 +41,7 @@ pub(crate) fn run(options: &Options) -> ExitCode {
 }
 
 fn recover(options: &Options) -> Result<()> {
-    let found = examine(&options.folder)?;
+    let found = examine_with_log(&options.folder, options.wal_dir.as_deref())?;
     anyhow::ensure!(
         found.founds_clusters || options.save.is_none(),
         "--save: no cluster can begin with the state of a {} member; start it as it is, for it goes on alone",

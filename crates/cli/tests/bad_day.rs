@@ -266,7 +266,7 @@ fn trailing_zeros_are_no_damage() {
             cluster.members[0].client().put(&format!("k{round}-{number}"), "x").expect("written");
         }
         cluster.members[0].kill();
-        let files = std::fs::read_dir(&cluster.members[0].data).expect("a folder");
+        let files = std::fs::read_dir(cluster.members[0].data.join("member/wal")).expect("a folder");
         let names = files.map(|entry| entry.expect("an entry").path());
         let last = names
             .filter(|path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log-")))

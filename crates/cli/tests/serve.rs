@@ -157,8 +157,13 @@ fn a_snapshot_follows_the_compaction() {
     let member = &cluster.members[0];
     let revision = member.client().put("last", "x").expect("put");
     assert!(revision > 100_000, "{revision}");
-    let files = || fs::read_dir(&member.data).expect("the folder").flatten();
-    assert!(!files().any(|file| file.file_name().to_string_lossy().starts_with("snap")), "{}", member.log());
+    let dirs = ["member", "member/wal"].map(|dir| member.data.join(dir));
+    let files = || dirs.iter().flat_map(|dir| fs::read_dir(dir).expect("a directory")).flatten();
+    assert!(
+        !files().any(|file| file.file_name().to_string_lossy().starts_with("snapshot-")),
+        "{}",
+        member.log()
+    );
     member
         .client()
         .call("/v3/kv/compaction", &serde_json::json!({ "revision": revision }))
@@ -185,7 +190,7 @@ fn mixed_up_folders_are_refused() {
     assert!(!status.success() && said.contains("was written by --protocol=raft"), "{said}");
 
     let member = &cluster.members[0];
-    for entry in fs::read_dir(&member.data).expect("a folder").flatten() {
+    for entry in fs::read_dir(member.data.join("member/wal")).expect("a directory").flatten() {
         if entry.file_name().to_string_lossy().starts_with("log-") {
             fs::remove_file(entry.path()).expect("removed");
         }

@@ -81,6 +81,26 @@ impl Folder {
         Ok(is_untouched && entries_after(&log, saved.index)?.is_empty())
     }
 
+    /// Whether there are files of the log.
+    ///
+    /// # Errors
+    /// If they cannot be listed, or one is missing.
+    pub fn has_log(&self) -> Result<bool, Error> {
+        Ok(Log::find(&self.wal)?.is_some())
+    }
+
+    /// The members that a restore has named. Only the log has them in every version: the storage file of 3.4 does not.
+    ///
+    /// # Errors
+    /// What is damaged, with file and place.
+    pub fn restored_members(&self) -> Result<Vec<Member>, Error> {
+        let mut replay = Replay::new(Store::new(), Contents::default(), 0);
+        if let Some(log) = Log::find(&self.wal)? {
+            entries_after(&log, 0)?.iter().try_for_each(|entry| replay.apply(entry))?;
+        }
+        Ok(replay.end().1.members.into_values().collect())
+    }
+
     /// Reads everything; nothing in the folder changes. The member must not run: what it writes meanwhile would be seen in part.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! The file `member` in the data folder: the identity of the member that owns the folder.
+//! The file `member/identity`: which member of which cluster owns the data directory.
 //!
 //! It is a short text with a checksum, replaced atomically by renaming a synced copy. It contains the ids of cluster
 //! and member, the initial members, and the last known addresses, so that a restart needs no `--initial-...` flags and
@@ -7,15 +7,18 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use synod_core::{Members, NodeId};
-use synod_etcd_files::folder as etcd;
 use synod_front::values::Address;
 
-const FILE: &str = "member";
-const FIRST_LINE: &str = "synod-member 1";
-/// Bytes of the file `member`; a larger one is damaged.
+use crate::layout::Paths;
+
+const FIRST_LINE: &str = "synod-member 2";
+/// The same lines, in the flat layout of earlier releases.
+const FIRST_LINE_FLAT: &str = "synod-member 1";
+/// Bytes of the file `member/identity`; a larger one is damaged.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// An error of the data folder.
@@ -63,8 +66,10 @@ pub(crate) struct Membership {
     pub(crate) joined: bool,
     /// The last known addresses of the members; empty until the first membership change.
     pub(crate) peers: BTreeMap<NodeId, Vec<Address>>,
-    /// The data folder.
-    pub(crate) path: PathBuf,
+    /// For a restored member that has not run yet, the number of records in its log.
+    pub(crate) restored_records: Option<usize>,
+    /// Where the member's files are.
+    pub(crate) paths: Paths,
     /// Earlier runs used lower command numbers only.
     pub(crate) first_number: u64,
     /// Whether the folder had an identity already.
@@ -76,15 +81,15 @@ impl Membership {
     ///
     /// # Errors
     /// If the file cannot be read, or is damaged.
-    pub(crate) fn read(folder: &Path) -> Result<Option<Membership>, FolderError> {
-        let path = folder.join(FILE);
+    pub(crate) fn read(paths: &Paths) -> Result<Option<Membership>, FolderError> {
+        let path = paths.identity.clone();
         let Some(text) = read(&path)? else { return Ok(None) };
-        parse(&text, folder).map(Some).map_err(|what| FolderError::Damaged { path, what })
+        parse(&text, paths).map(Some).map_err(|what| FolderError::Damaged { path, what })
     }
 
     /// Whether the folder belongs to a member already.
     pub(crate) fn is_known(folder: &Path) -> bool {
-        fs::symlink_metadata(folder.join(FILE)).is_ok()
+        crate::layout::has_member(folder)
     }
 
     /// This identity in a cluster that was created from a snapshot with this checksum. The cluster's id depends on it, so that
@@ -119,15 +124,15 @@ impl Membership {
     /// If the write may have failed.
     pub(crate) fn save_peers(&mut self, peers: &BTreeMap<NodeId, Vec<Address>>) -> Result<(), FolderError> {
         self.peers.clone_from(peers);
-        self.save(&self.path)
+        self.save()
     }
 
     /// Writes the file durably. The folder must be locked.
     ///
     /// # Errors
     /// If the write may have failed.
-    pub(crate) fn save(&self, folder: &Path) -> Result<(), FolderError> {
-        let fresh = folder.join("member.new");
+    pub(crate) fn save(&self) -> Result<(), FolderError> {
+        let fresh = self.paths.identity.with_extension("new");
         let fail = |action| {
             let path = fresh.clone();
             move |source| FolderError::Io { path, action, source }
@@ -137,11 +142,18 @@ impl Membership {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(fail("removing")(error)),
             _ => {}
         }
-        let mut file = File::create_new(&fresh).map_err(fail("creating"))?;
+        let mut file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&fresh)
+            .map_err(fail("creating"))?;
         file.write_all(self.text().as_bytes()).map_err(fail("writing"))?;
         file.sync_all().map_err(fail("syncing"))?;
-        fs::rename(&fresh, folder.join(FILE)).map_err(fail("renaming"))?;
-        File::open(folder).and_then(|folder| folder.sync_all()).map_err(fail("syncing the folder of"))
+        fs::rename(&fresh, &self.paths.identity).map_err(fail("renaming"))?;
+        File::open(&self.paths.state)
+            .and_then(|folder| folder.sync_all())
+            .map_err(fail("syncing the folder of"))
     }
 
     fn text(&self) -> String {
@@ -155,6 +167,9 @@ impl Membership {
         }
         if self.began_with != 0 {
             text.push_str(&format!("snapshot {:08x}\n", self.began_with));
+        }
+        if let Some(records) = self.restored_records {
+            text.push_str(&format!("restored {records}\n"));
         }
         if self.joined {
             text.push_str("joined later\n");
@@ -175,14 +190,6 @@ fn read(path: &Path) -> Result<Option<String>, FolderError> {
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(fail(error)),
-        // etcd has a folder of the same name there.
-        Ok(found) if found.is_dir() && path.parent().and_then(etcd::Folder::find).is_some() => {
-            let folder = path.parent().unwrap_or(path).display();
-            return Err(FolderError::Mismatch(format!(
-                "{folder} is a data folder of etcd, not of Synod: `synod migrate --from-dir {folder}` founds a new cluster with what it holds, \
-                 in another --data-dir"
-            )));
-        }
         Ok(found) if !found.is_file() => return Err(damaged("it is not a regular file")),
         Ok(found) if found.len() > FILE_BYTES_MAX => return Err(damaged("it is too long")),
         Ok(_) => {}
@@ -196,7 +203,7 @@ fn parse_urls(text: &str) -> Result<Vec<Address>, String> {
     urls.map_err(|wrong| wrong.to_string())
 }
 
-fn parse(text: &str, folder: &Path) -> Result<Membership, String> {
+fn parse(text: &str, paths: &Paths) -> Result<Membership, String> {
     let (body, sum) = text
         .strip_suffix('\n')
         .and_then(|text| text.rsplit_once("\nsum "))
@@ -207,7 +214,7 @@ fn parse(text: &str, folder: &Path) -> Result<Membership, String> {
     }
     let mut lines = body.lines();
     match lines.next() {
-        Some(FIRST_LINE) => {}
+        Some(FIRST_LINE | FIRST_LINE_FLAT) => {}
         Some(other) => return Err(format!("'{other}' is not a format that this version knows")),
         None => return Err("it is empty".to_owned()),
     }
@@ -219,7 +226,8 @@ fn parse(text: &str, folder: &Path) -> Result<Membership, String> {
         began_with: 0,
         joined: false,
         peers: BTreeMap::new(),
-        path: folder.to_owned(),
+        restored_records: None,
+        paths: paths.clone(),
         first_number: 0,
         was_known: true,
     };
@@ -240,6 +248,10 @@ fn parse(text: &str, folder: &Path) -> Result<Membership, String> {
                 found.founders.push((NodeId(hex(id)?), name.to_owned(), parse_urls(urls)?));
             }
             Some(("snapshot", sum)) => found.began_with = hex(sum)? as u32,
+            Some(("restored", records)) => {
+                found.restored_records =
+                    Some(records.parse().map_err(|_| format!("'{records}' is not a number"))?);
+            }
             Some(("joined", "later")) => found.joined = true,
             Some(("peer", rest)) => {
                 let (id, urls) = rest.split_once(' ').ok_or_else(|| format!("'{line}' is not a peer"))?;
@@ -275,12 +287,13 @@ mod tests {
             began_with: 9,
             joined: false,
             peers: BTreeMap::from([(NodeId(7), parse_urls("http://h:2").expect("addresses"))]),
-            path: PathBuf::new(),
+            restored_records: Some(2),
+            paths: Paths::default(),
             first_number: 1,
             was_known: true,
         };
         let text = membership.text();
-        let parse = |text: &str| parse(text, Path::new(""));
+        let parse = |text: &str| parse(text, &Paths::default());
         assert_eq!(parse(&text).expect("it is whole"), membership);
         for at in 0..text.len() {
             assert!(parse(&text[..at]).is_err(), "cut at {at}");

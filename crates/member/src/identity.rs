@@ -12,6 +12,7 @@ use synod_front::values::Address;
 
 use crate::config::{InitialCluster, Settings};
 use crate::folder::{FolderError, Membership};
+use crate::layout::Paths;
 
 /// Command numbers reserved for one run of a member, so that later runs use others.
 const NUMBERS_PER_RUN: u64 = 1 << 40;
@@ -23,8 +24,7 @@ impl Membership {
     /// # Errors
     /// One sentence with the fault and the path.
     pub(crate) fn find(settings: &Settings) -> Result<Membership, FolderError> {
-        make_folder(&settings.data_dir)?;
-        let mut found = match Membership::read(&settings.data_dir)? {
+        let mut found = match Membership::read(&Paths::of(&settings.data_dir))? {
             Some(known) => known,
             None => {
                 let told = Membership::told(settings);
@@ -96,9 +96,8 @@ impl Membership {
         member: NodeId,
         founders: Vec<(NodeId, String, Vec<Address>)>,
         peers: BTreeMap<NodeId, Vec<Address>>,
-    ) -> Result<Membership, FolderError> {
-        make_folder(&settings.data_dir)?;
-        Ok(Membership {
+    ) -> Membership {
+        Membership {
             cluster,
             member,
             founders,
@@ -106,7 +105,7 @@ impl Membership {
             joined: true,
             first_number: number_after(0),
             ..Membership::told(settings)
-        })
+        }
     }
 
     pub(crate) fn told(settings: &Settings) -> Membership {
@@ -123,14 +122,16 @@ impl Membership {
             began_with: 0,
             joined: false,
             peers: BTreeMap::new(),
-            path: settings.data_dir.clone(),
+            restored_records: None,
+            paths: Paths::of(&settings.data_dir),
             first_number: 0,
             was_known: false,
         }
     }
 }
 
-fn make_folder(folder: &Path) -> Result<(), FolderError> {
+/// Creates the data directory if it is missing.
+pub(crate) fn make_folder(folder: &Path) -> Result<(), FolderError> {
     let fail = |action| move |source| FolderError::Io { path: folder.to_owned(), action, source };
     match fs::metadata(folder) {
         Ok(found) if !found.is_dir() => {
@@ -180,7 +181,7 @@ mod tests {
     fn a_folder_remembers_whose_it_is() {
         let folder = tempfile::tempdir().expect("a folder");
         let told = Membership::find(&settings(folder.path(), &[TWO])).expect("new");
-        told.save(folder.path()).expect("saved");
+        told.paths.create().and_then(|()| told.save()).expect("saved");
         let again = Membership::find(&settings(folder.path(), &[])).expect("known");
         assert_eq!(
             (again.cluster, again.member, &again.founders),
@@ -222,9 +223,8 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let settings = settings(folder.path(), &[TWO]);
         let founders = Membership::find(&settings).expect("new").founders;
-        let mut joined =
-            Membership::of_joined(&settings, 7, NodeId(9), founders, BTreeMap::new()).expect("a folder");
-        joined.save(folder.path()).expect("saved");
+        let mut joined = Membership::of_joined(&settings, 7, NodeId(9), founders, BTreeMap::new());
+        joined.paths.create().and_then(|()| joined.save()).expect("saved");
         let addresses =
             ["http://h:1", "http://h:2"].map(|url| Address::parse("peer", url).expect("an address"));
         let peers = BTreeMap::from([(NodeId(9), addresses.to_vec())]);
@@ -240,8 +240,6 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("file");
         fs::write(&file, "x").expect("written");
-        assert!(
-            Membership::find(&settings(&file, &[])).expect_err("a file").to_string().contains("not a folder")
-        );
+        assert!(make_folder(&file).expect_err("a file").to_string().contains("not a folder"));
     }
 }

@@ -9,7 +9,7 @@
 //! | [`protocol`] | the protocols that can be served, one file for each |
 //! | [`contract`] | the table of each protocol's guarantees |
 //! | `member` | start and shutdown |
-//! | `folder`, `identity`, `open` | the data folder, whose it is, and what a replica starts with |
+//! | `layout`, `folder`, `identity`, `open` | the data directory, whose it is, and what a replica starts with |
 //! | `turn` | the event loop around the replica |
 //! | `node` | the handle of that loop for the services, and what surrounds it |
 //! | `disk` | the threads for the log and for snapshots |
@@ -23,6 +23,7 @@ mod error;
 mod flag;
 mod folder;
 mod identity;
+mod layout;
 mod member;
 mod node;
 mod open;
@@ -35,4 +36,5 @@ mod turn;
 
 pub use error::MemberError;
 pub use folder::FolderError;
+pub use layout::has_member;
 pub use member::{Member, Stopper};

@@ -29,6 +29,7 @@ use crate::config::Settings;
 use crate::disk::{AppliedFile, DiskThreads};
 use crate::error::MemberError;
 use crate::folder::{FolderError, Membership};
+use crate::layout::{self, LayoutLock};
 use crate::node::waiters::Waiters;
 use crate::node::world::{PeerMessages, ServerWorld, SharedMachine};
 use crate::node::{Node, chores, corruption, joining};
@@ -172,12 +173,18 @@ async fn serve<P: Served>(
     let http = listen_all(settings, "listen-client-http-urls", &settings.ports.http, client_tls.as_ref())?;
     let peers = listen_peers(settings)?;
     let metrics = listen_all(settings, "listen-metrics-urls", &settings.ports.metrics, client_tls.as_ref())?;
-    take_over::restored::<P>(settings)?;
-    let membership = joining::find(settings, &security).await?;
+    let lock = LayoutLock::take(&settings.data_dir)?;
+    layout::settle(&settings.data_dir, &lock)?;
+    take_over::restored::<P>(settings, &lock)?;
+    let membership = tokio::select! {
+        found = joining::find(settings, &security) => found?,
+        _ = stopped.wait_for(|stop| *stop) => return Ok(()),
+    };
     let mut machine = SharedMachine::new(P::ORDER, membership.member);
     // A thread decodes the snapshot while the log's records are read from disk.
     let ahead = |snapshot: &SnapshotFile| machine.read_ahead(snapshot.to_ref());
     let Opened { membership, mut log, recovery } = open(settings, membership, ahead)?;
+    drop(lock);
     tracing::info!(
         name = settings.name,
         member_id = %membership.member,
@@ -209,11 +216,12 @@ async fn serve<P: Served>(
     let founding = founders.clone();
     let config = Config { id: membership.member, members: founders, seed: membership.first_number, options };
     let noting = |source| FolderError::Io {
-        path: settings.data_dir.clone(),
+        path: membership.paths.state.clone(),
         action: "opening the file `applied`",
         source,
     };
-    let (applied_file, noted) = AppliedFile::open(&settings.data_dir, log.next_sequence()).map_err(noting)?;
+    let (applied_file, noted) =
+        AppliedFile::open(&membership.paths.state, log.next_sequence()).map_err(noting)?;
     let mut found = recovered::<P>(recovery, noted)?;
     recover::go_on_alone::<P>(settings, &membership, &mut log, &mut found).await?;
     let checked = P::check_found(&config.options, &found.records);
@@ -226,7 +234,7 @@ async fn serve<P: Served>(
     let peer_urls = membership.addresses().remove(&membership.member).unwrap_or_default();
     let disk = DiskThreads::start(
         &settings.name,
-        &settings.data_dir,
+        [&membership.paths.state, settings.wal_dir.as_ref().unwrap_or(&membership.paths.log)],
         log,
         applied_file,
         node.inbox().clone(),

@@ -9,7 +9,9 @@ use synod_wal::{Identity, Log, LogOptions, RealDisk, Recovery, SnapshotFile};
 use crate::config::Settings;
 use crate::error::MemberError;
 use crate::folder::Membership;
+use crate::layout::{self, log_move};
 use crate::protocol::{OptionSources, Served};
+use crate::restore::FIRST;
 
 /// The content of the data folder.
 pub(crate) struct Opened {
@@ -24,13 +26,19 @@ pub(crate) struct Opened {
 /// If the folder cannot be used, or its log is damaged or missing.
 pub(crate) fn open(
     settings: &Settings,
-    membership: Membership,
+    mut membership: Membership,
     ahead: impl FnOnce(&SnapshotFile),
 ) -> Result<Opened, MemberError> {
-    let mut disk = RealDisk::open(&settings.data_dir)?;
-    if let Some(folder) = &settings.wal_dir {
-        disk = disk.with_log_in(folder)?;
+    let paths = &membership.paths;
+    paths.create()?;
+    let locked = RealDisk::open(&paths.state)?;
+    let log_dir = settings.wal_dir.as_ref().unwrap_or(&paths.log);
+    log_move::run(&paths.log, log_dir)?;
+    // Opening would create an empty log, which a later start with the right --wal-dir would find in its way.
+    if membership.was_known && log_move::segments(log_dir)?.is_empty() {
+        return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
     }
+    let disk = paths.disk(locked, log_dir)?;
     for warning in disk.warnings() {
         tracing::warn!("{warning}");
     }
@@ -49,7 +57,14 @@ pub(crate) fn open(
     if recovery.fresh && membership.was_known {
         return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
     }
-    membership.save(&settings.data_dir)?;
+    // A backup that is restored twice gives the same IDs, so they do not tell the earlier member's log from the new one.
+    if let Some(records) = membership.restored_records.take()
+        && (recovery.records.len() != records
+            || recovery.snapshot.as_ref().map(SnapshotFile::at) != Some(FIRST))
+    {
+        return Err(layout::mixed(&membership.paths.state).into());
+    }
+    membership.save()?;
     Ok(Opened { membership, log, recovery })
 }
 

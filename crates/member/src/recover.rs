@@ -24,6 +24,7 @@ use crate::config::{self, Invocation, Settings};
 use crate::disk::AppliedFile;
 use crate::error::MemberError;
 use crate::folder::Membership;
+use crate::layout::{Paths, log_move};
 use crate::node::joining;
 use crate::node::world::SharedMachine;
 use crate::open::{options_of, recovered};
@@ -75,10 +76,18 @@ impl State {
 /// # Errors
 /// If the folder has no member, is in use, or is damaged.
 pub fn examine(folder: &Path) -> Result<Holding, MemberError> {
+    examine_with_log(folder, None)
+}
+
+/// As [`examine`], for a member that may have run with `--wal-dir`.
+///
+/// # Errors
+/// As [`examine`].
+pub fn examine_with_log(folder: &Path, wal_dir: Option<&Path>) -> Result<Holding, MemberError> {
     let refuse = |why: String| MemberError::Founding(why);
-    let Some(membership) = Membership::read(folder)? else {
+    let Some(membership) = Membership::read(&Paths::to_examine(folder)?)? else {
         return Err(refuse(format!(
-            "{} is no data folder of a member: it has no file `member`",
+            "{} is no data folder of a member: it has no file member/identity",
             folder.display()
         )));
     };
@@ -89,28 +98,33 @@ pub fn examine(folder: &Path) -> Result<Holding, MemberError> {
         Err(wrong) => Err(wrong),
     };
     let settings = settings.map_err(|wrong| refuse(wrong.to_string()))?;
-    settings.protocol.run(Examine(&settings))
+    settings.protocol.run(Examine { settings: &settings, membership, wal_dir })
 }
 
-/// Reads the folder of these settings.
-struct Examine<'a>(&'a Settings);
+/// Reads the files of this member.
+struct Examine<'a> {
+    settings: &'a Settings,
+    membership: Membership,
+    wal_dir: Option<&'a Path>,
+}
 
 impl Job for Examine<'_> {
     type Output = Result<Holding, MemberError>;
 
     fn run<P: Served>(self) -> Self::Output {
-        let settings = self.0;
-        let membership = Membership::find(settings)?;
-        let mut disk = RealDisk::open(&settings.data_dir)?;
-        if let Some(folder) = &settings.wal_dir {
-            disk = disk.with_log_in(folder)?;
+        let Examine { settings, membership, wal_dir } = self;
+        let paths = &membership.paths;
+        let log_dir = wal_dir.unwrap_or(&paths.log);
+        if log_move::segments(log_dir)?.is_empty() {
+            return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
         }
+        let disk = paths.disk(RealDisk::open(&paths.state)?, log_dir)?;
         let identity = Identity { cluster: membership.cluster, node: membership.member };
         let (recovery, sequence) = Log::examine(Arc::new(disk), identity)?;
         if recovery.fresh {
             return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
         }
-        let found = recovered::<P>(recovery, AppliedFile::read(&settings.data_dir, sequence))?;
+        let found = recovered::<P>(recovery, AppliedFile::read(&paths.state, sequence))?;
         let founders = membership.founding_members();
         let options = options_of::<P>(settings, &membership, &founders, Time::ZERO)?;
         let config = Config { id: membership.member, members: founders, seed: 1, options };

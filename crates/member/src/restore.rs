@@ -19,15 +19,16 @@ use synod_etcd_files::contents::Contents;
 pub use synod_etcd_files::image::Hash;
 use synod_etcd_files::{Error, image};
 use synod_kv::Store;
+use synod_wal::{Identity, Log, LogOptions, RealDisk};
 
 use crate::config::{ClusterState, Settings};
 use crate::error::MemberError;
 use crate::folder::Membership;
-use crate::open::{Opened, open};
+use crate::layout::{self, LayoutLock, Paths, Staging, log_move};
 use crate::protocol::{Job, Served};
 
 /// The index of a restored state in the new cluster's log.
-const FIRST: Index = Index(1);
+pub(crate) const FIRST: Index = Index(1);
 /// The state is padded with zeros to a multiple of this.
 use synod_front::service::SECTOR_BYTES;
 const HASH_BYTES: u64 = 32;
@@ -177,8 +178,8 @@ fn measure(file: &File, padded: u64) -> io::Result<(Option<u64>, [u8; HASH_BYTES
 /// must notice.
 ///
 /// # Errors
-/// If the folder belongs to a member already, the protocol does not support it, or the disk fails. A partial folder is
-/// refused by a later start.
+/// If the folder belongs to a member already, the protocol does not support it, or the disk fails. A start refuses
+/// what an interrupted restore has left.
 pub fn restore(settings: &Settings, image: &Image, bump: u64) -> Result<(), MemberError> {
     check(settings)?;
     let (store, _) = image.read().map_err(|error| MemberError::Founding(error.to_string()))?;
@@ -206,10 +207,18 @@ pub fn check(settings: &Settings) -> Result<(), MemberError> {
                 .to_owned(),
         );
     }
-    if std::fs::read_dir(&settings.data_dir).is_ok_and(|mut entries| entries.next().is_some()) {
+    if !layout::is_vacant(&settings.data_dir) {
         return refuse(format!(
-            "{} is not empty: a snapshot is restored into a new folder (--data-dir)",
+            "data-dir \"{}\" not empty or could not be read: restore into a new or empty directory",
             settings.data_dir.display()
+        ));
+    }
+    if let Some(wal_dir) = &settings.wal_dir
+        && !log_move::segments(wal_dir)?.is_empty()
+    {
+        return refuse(format!(
+            "--wal-dir={} holds a log: restore into an empty directory",
+            wal_dir.display()
         ));
     }
     settings.protocol.run(CanBegin(settings))
@@ -226,7 +235,11 @@ impl Job for LayOut<'_> {
     type Output = Result<(), MemberError>;
 
     fn run<P: Served>(self) -> Self::Output {
-        lay_out::<P>(self.settings, self.store, self.bump)
+        let LayOut { settings, store, bump } = self;
+        let lock = LayoutLock::take(&settings.data_dir)?;
+        lay_out::<P>(settings, &lock, Membership::find(settings)?, store, bump)?;
+        let paths = Paths::of(&settings.data_dir);
+        Ok(log_move::run(&paths.log, settings.wal_dir.as_ref().unwrap_or(&paths.log))?)
     }
 }
 
@@ -253,22 +266,37 @@ pub(crate) fn can_begin<P: Served>(settings: &Settings) -> Result<(), MemberErro
     }
 }
 
-/// Creates a new member's data folder from this state, with its revision increased by `bump`.
-pub(crate) fn lay_out<P: Served>(settings: &Settings, store: Store, bump: u64) -> Result<(), MemberError> {
-    let folder = settings.data_dir.display();
+/// Creates `member/` from this state, with its revision increased by `bump`, and with the log in its default place.
+pub(crate) fn lay_out<P: Served>(
+    settings: &Settings,
+    lock: &LayoutLock,
+    membership: Membership,
+    store: Store,
+    bump: u64,
+) -> Result<(), MemberError> {
+    let data_dir = settings.data_dir.display();
     let refuse = |error: io::Error| MemberError::Founding(format!("the snapshot cannot be used: {error}"));
     // Members with different states or revision increments must refuse each other.
     let mark = [store.digest(), bump].map(u64::to_le_bytes).concat();
-    let membership = Membership::find(settings)?.beginning_with(crc32c::crc32c(&mark));
-    let founders = membership.founding_members();
-    let records = P::founding(FIRST, founders).expect("it was asked before whether it can");
+    let membership = membership.beginning_with(crc32c::crc32c(&mark));
+    let records =
+        P::founding(FIRST, membership.founding_members()).expect("it was asked before whether it can");
     let founding = store.found(FIRST, bump).map_err(refuse)?;
-    let Opened { mut log, .. } = open(settings, membership, |_| ())?;
+
+    let staging = Staging::begin(&settings.data_dir, lock)?;
+    let paths = staging.paths.clone();
+    let disk = paths.disk(RealDisk::open(&paths.state)?, &paths.log)?;
+    let identity = Identity { cluster: membership.cluster, node: membership.member };
+    let (mut log, _) = Log::open(Arc::new(disk), identity, LogOptions::default())?;
     let mut writer = log.snapshots().create(FIRST)?;
     let written = founding.write_to(&mut writer);
-    written
-        .map_err(|error| MemberError::Founding(format!("{folder}: the state cannot be written: {error}")))?;
+    written.map_err(|error| {
+        MemberError::Founding(format!("{data_dir}: the state cannot be written: {error}"))
+    })?;
     writer.finish()?;
     log.checkpoint(FIRST, &records)?.remove()?;
-    Ok(log.mark()?)
+    log.mark()?;
+    drop(log);
+    Membership { paths, restored_records: Some(records.len()), ..membership }.save()?;
+    Ok(staging.commit()?)
 }

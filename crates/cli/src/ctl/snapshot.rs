@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::Write;
 use std::ops::ControlFlow;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -11,7 +12,8 @@ use clap::Subcommand;
 use serde_json::json;
 use synod_api::{Method, etcdserverpb as pb};
 use synod_etcd_files::image::{self as etcd, Status};
-use synod_member::config::{Invocation, Settings, usage};
+use synod_front::service::SECTOR_BYTES;
+use synod_member::config::{self, Invocation, Settings, usage};
 use synod_member::restore::{self, Hash, Image};
 
 use super::print;
@@ -84,7 +86,10 @@ async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
     let mut part = file.as_os_str().to_owned();
     part.push(".part");
     let part = PathBuf::from(part);
-    let mut out = File::create(&part).with_context(|| format!("cannot write {}", part.display()))?;
+    // A file that an interrupted run has left would keep its mode.
+    let _ = std::fs::remove_file(&part);
+    let out = File::options().write(true).create_new(true).mode(0o600).open(&part);
+    let mut out = out.with_context(|| format!("cannot write {}", part.display()))?;
     let (mut failed, mut bytes, mut left, mut version) = (None, 0u64, 0u64, String::new());
     let ended = client
         .stream(Method::Snapshot, &pb::SnapshotRequest::default(), |answer: pb::SnapshotResponse| {
@@ -114,7 +119,10 @@ async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
         return Err(error);
     }
     if Style::get().is_etcdctl {
-        print::say(&format!("Snapshot saved at {}\nServer version {version}", file.display()));
+        print::say(&format!("Snapshot saved at {}", file.display()));
+        if !version.is_empty() {
+            print::say(&format!("Server version {version}"));
+        }
         return Ok(ExitCode::SUCCESS);
     }
     print::say(&format!("snapshot saved at {} ({})", file.display(), print::size(bytes as i64)));
@@ -122,7 +130,9 @@ async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
 }
 
 fn status(format: Format, file: &Path) -> Result<ExitCode> {
-    let image = Image::open(file, Hash::Checked)?;
+    // A storage file that was copied out of etcd's data directory consists of whole pages, and has no hash.
+    let is_copied = std::fs::metadata(file).is_ok_and(|found| found.len() % SECTOR_BYTES == 0);
+    let image = Image::open(file, if is_copied { Hash::Skipped } else { Hash::Checked })?;
     let status = match image.db() {
         Some(db) => etcd::status(db).map_err(|error| error.within(file))?,
         None => {
@@ -134,6 +144,12 @@ fn status(format: Format, file: &Path) -> Result<ExitCode> {
         }
     };
     let Status { hash, revision, total_keys, total_size, version } = status;
+    if Style::get().format == Format::Fields {
+        print::say(&format!(
+            "\"Hash\" : {hash}\n\"Revision\" : {revision}\n\"Keys\" : {total_keys}\n\"Size\" : {total_size}\n\"Version\" : {version}"
+        ));
+        return Ok(ExitCode::SUCCESS);
+    }
     if format == Format::Json {
         let object = json!({
             "hash": hash,
@@ -179,6 +195,8 @@ fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
             }
             "mark-compacted" => marks = switch(name, value)?,
             "skip-hash-check" => skips = switch(name, value)?,
+            // It tunes etcd's storage engine.
+            "initial-memory-map-size" => drop(value.or_else(|| words.next().map(String::as_str))),
             _ => others.push(word.clone()),
         }
     }
@@ -195,7 +213,8 @@ fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
 
 fn restore(file: &Path, flags: &[String]) -> Result<ExitCode> {
     let (RestoreFlags { bump, hash }, flags) = restore_flags(flags)?;
-    let values = match serve::read(&flags)? {
+    // As etcdutl does, ignore the ETCD_ variables: a start script runs this with those of the member.
+    let values = match config::parse(&flags, std::iter::empty())? {
         Invocation::Run(values) => values,
         Invocation::Help | Invocation::Version => {
             print::plain(usage("synod snapshot restore FILE").as_bytes());
@@ -206,13 +225,18 @@ fn restore(file: &Path, flags: &[String]) -> Result<ExitCode> {
     let suffix = if Style::get().is_etcdctl { "etcd" } else { serve::FOLDER_SUFFIX };
     let settings = Settings::from_values(&values, suffix)?;
     restore::restore(&settings, &Image::open(file, hash)?, bump)?;
-    for (id, name, urls) in settings.founding.cluster.by_id() {
-        print::say(&format!("added member {id}: {name}, {urls:?}"));
-    }
-    let folder = settings.data_dir.display();
-    print::say(&format!(
-        "{folder} holds member {} of a new cluster: serve it with the same flags",
+    let members = settings.founding.cluster.by_id().into_iter();
+    let mut lines: Vec<_> =
+        members.map(|(id, name, urls)| format!("added member {id}: {name}, {urls:?}")).collect();
+    let data_dir = settings.data_dir.display();
+    lines.push(format!(
+        "{data_dir} holds member {} of a new cluster: serve it with this --data-dir",
         settings.name
     ));
+    // etcdutl leaves standard output empty.
+    match Style::get().is_etcdctl {
+        true => eprintln!("{}", lines.join("\n")),
+        false => print::say(&lines.join("\n")),
+    }
     Ok(ExitCode::SUCCESS)
 }

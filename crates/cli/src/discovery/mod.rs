@@ -3,7 +3,7 @@
 mod records;
 mod registry;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 pub(crate) use self::records::endpoints;
 use anyhow::{Context, Result, bail};
@@ -31,7 +31,7 @@ pub(crate) fn fill_in(values: &mut Values, suffix: &str) -> Result<()> {
         "" => PathBuf::from(format!("{}.{suffix}", values.get("name"))),
         given => PathBuf::from(given),
     };
-    if is_known(&folder) {
+    if synod_member::has_member(&folder) {
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -44,11 +44,6 @@ pub(crate) fn fill_in(values: &mut Values, suffix: &str) -> Result<()> {
     tracing::info!(cluster = found, "discovered the members");
     values.set("initial-cluster", &found)?;
     Ok(())
-}
-
-/// Whether a member has used this folder: then it knows its cluster.
-fn is_known(folder: &Path) -> bool {
-    folder.join("member").exists()
 }
 
 /// This member's own part of the list: `NAME=URL` for each URL at which the others reach it.

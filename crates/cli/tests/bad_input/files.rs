@@ -175,12 +175,12 @@ fn replaced() {
     };
     // The temporary names under which a member writes files before it renames them.
     let asides = [
-        "member.new",
+        "identity.new",
         "log-00000000000000ff.tmp",
         "snapshot-00000000000000ff.tmp",
         "incoming-00000000000000ff.tmp",
     ];
-    for file in ["member", "lock", &log, &snapshot].into_iter().chain(asides) {
+    for file in ["identity", "lock", &log, &snapshot].into_iter().chain(asides) {
         let refuse = |what: &str, how: &dyn Fn(&Path)| {
             let outcome = spoil(&specimen, file, what, |path| {
                 remove(path);
@@ -203,7 +203,7 @@ fn replaced() {
         refuse("a link to nothing", &|path| symlink(outside.path().join("nothing"), path).expect("linked"));
         assert!(!outside.path().join("nothing").exists(), "{file}: a link was followed");
     }
-    for file in ["member", &log, &snapshot] {
+    for file in ["identity", &log, &snapshot] {
         let empty = spoil(&specimen, file, "emptied", |path| fs::write(path, "").expect("written"));
         assert_ne!(empty, Outcome::Whole, "{file} emptied");
     }
@@ -215,7 +215,7 @@ fn replaced() {
     if fs::read(&probe).is_ok() {
         println!("skipped: files of mode 0, for this user may read them all the same");
     } else {
-        for file in ["member", &log, &snapshot] {
+        for file in ["identity", &log, &snapshot] {
             assert_ne!(spoil(&specimen, file, "of mode 0", closed), Outcome::Whole, "{file} of mode 0");
         }
     }
@@ -231,7 +231,7 @@ fn missing() {
     let logs = specimen.files("log-");
     must_refuse(&specimen, &logs[0], "is missing, though the log goes on without it", remove);
     match specimen.spoilt(|data| logs.iter().for_each(|log| remove(&data.join(log)))) {
-        Outcome::Refused(said) => assert!(said.contains("but no log"), "{said}"),
+        Outcome::Refused(said) => assert!(said.contains("lost its log"), "{said}"),
         Outcome::Whole => panic!("a start without the log"),
     }
     assert_eq!(specimen.spoilt(|data| remove(&data.join("lock"))), Outcome::Whole);
@@ -258,7 +258,7 @@ fn swapped() {
         fs::write(path, specimen.content(&snapshot)).expect("written")
     });
     must_refuse(&specimen, &snapshot, "is damaged", |path| fs::write(path, &content).expect("written"));
-    must_refuse(&specimen, "member", "is damaged", |path| {
+    must_refuse(&specimen, "identity", "is damaged", |path| {
         fs::write(path, &content[..4096]).expect("written")
     });
 
@@ -317,9 +317,9 @@ fn foreign_and_later() {
     must_refuse(&ours, &snapshot, "", |path| {
         fs::write(path, theirs.content(&their_snapshot)).expect("written")
     });
-    must_refuse(&ours, "member", "belongs to", |path| {
-        fs::write(path, theirs.content("member")).expect("written")
-    });
+    let other =
+        ours.spoilt(|data| fs::write(data.join("identity"), theirs.content("identity")).expect("written"));
+    assert!(matches!(&other, Outcome::Refused(said) if said.contains("belongs to cluster")), "{other:?}");
 
     // With a valid checksum, so that the version is the reason for the refusal.
     let later = |content: &[u8], version: u32, sum_at: usize| {
@@ -335,11 +335,12 @@ fn foreign_and_later() {
     must_refuse(&ours, &snapshot, "has format version 2, this program knows up to 1", |path| {
         fs::write(path, later(&ours.content(&snapshot), 2, 60)).expect("written");
     });
-    let text =
-        String::from_utf8(ours.content("member")).expect("text").replace("synod-member 1", "synod-member 2");
+    let text = String::from_utf8(ours.content("identity"))
+        .expect("text")
+        .replace("synod-member 2", "synod-member 3");
     let (body, _) = text.rsplit_once("sum ").expect("a sum");
     let text = format!("{body}sum {:08x}\n", crc32c::crc32c(body.as_bytes()));
-    must_refuse(&ours, "member", "'synod-member 2' is not a format that this version knows", |path| {
+    must_refuse(&ours, "identity", "'synod-member 3' is not a format that this version knows", |path| {
         fs::write(path, text).expect("written");
     });
 }

@@ -37,7 +37,7 @@ fn wrong_flags() {
         ),
         (
             &["--max-learners=-1"],
-            format!("--max-learners=-1: {WHOLE} 1 to 31"),
+            format!("--max-learners=-1: {WHOLE} 0 to 31"),
         ),
         (&["--heartbeat-interval=0"], format!("--heartbeat-interval=0: {WHOLE} 1 to 50000")),
         (&["--election-timeout=-1"], format!("--election-timeout=-1: {WHOLE} 1 to 50000")),
@@ -208,7 +208,7 @@ fn variables_that_conflict() {
     ]);
     let output = crate::common::quiet(&mut command).env("ETCD_NMAE", "b").output().expect("it ends");
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("unrecognized environment variable ETCD_NMAE=b"), "{said}");
+    assert!(said.contains("unrecognized environment variable ETCD_NMAE\""), "{said}");
     assert_eq!(output.status.code(), Some(1), "{said}");
 }
 
@@ -221,7 +221,7 @@ fn folders_and_ports() {
     fs::write(folder.path().join("file"), "x").expect("written");
     let data = cluster.members[0].data.display().to_string();
     let path = |name: &str| folder.path().join(name).display().to_string();
-    let in_use = format!("{data} is in use by another process (process ");
+    let in_use = format!("{data}/member is in use by another process (process ");
     let rows = [
         (data.clone(), in_use),
         (path("file"), format!("--data-dir={}: this is not a folder", path("file"))),

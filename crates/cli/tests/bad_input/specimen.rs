@@ -83,19 +83,21 @@ impl Specimen {
 
     /// The names of the files with this prefix, in order.
     pub(crate) fn files(&self, prefix: &str) -> Vec<String> {
-        let mut names: Vec<String> = fs::read_dir(&self.data)
-            .expect("a folder")
+        let mut names: Vec<String> = ["member", "member/wal"]
+            .iter()
+            .flat_map(|dir| fs::read_dir(self.data.join(dir)).expect("a directory"))
             .flatten()
             .filter_map(|entry| entry.file_name().into_string().ok())
-            .filter(|name| name.starts_with(prefix))
+            .filter(|name| name.starts_with(prefix) && name != "wal" && name != "snap")
             .collect();
         names.sort();
+        names.dedup();
         names
     }
 
     /// The content of a file.
     pub(crate) fn content(&self, name: &str) -> Vec<u8> {
-        fs::read(self.data.join(name)).expect("a file")
+        fs::read(place(&self.data, name)).expect("a file")
     }
 
     /// Damages a copy of the folder with `spoil`; the member must then serve everything acknowledged, or refuse to
@@ -103,11 +105,17 @@ impl Specimen {
     pub(crate) fn spoilt(&self, spoil: impl FnOnce(&Path)) -> Outcome {
         let home = tempfile::tempdir().expect("a folder");
         let data = home.path().join("data");
-        fs::create_dir(&data).expect("made");
+        // `spoil` finds all files in one directory.
+        let flat = home.path().join("flat");
+        fs::create_dir(&flat).expect("made");
         for name in self.files("") {
-            fs::copy(self.data.join(&name), data.join(&name)).expect("copied");
+            fs::copy(place(&self.data, &name), flat.join(&name)).expect("copied");
         }
-        spoil(&data);
+        spoil(&flat);
+        fs::create_dir_all(data.join("member/wal")).expect("made");
+        for entry in fs::read_dir(&flat).expect("a directory").flatten() {
+            fs::rename(entry.path(), place(&data, &entry.file_name().to_string_lossy())).expect("moved");
+        }
         self.judge(home.path(), &data)
     }
 
@@ -165,6 +173,11 @@ impl Specimen {
     pub(crate) fn acknowledged(&self) -> &[(String, String, i64)] {
         &self.acknowledged
     }
+}
+
+/// Where a file is in a data directory.
+fn place(data: &Path, name: &str) -> PathBuf {
+    data.join(if name.starts_with("log-") { "member/wal" } else { "member" }).join(name)
 }
 
 /// All pairs of a member: key, value, revision.

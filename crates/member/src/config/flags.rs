@@ -36,7 +36,7 @@ const HONOURED: &[Flag] = honoured! {
     /// Take all of this from a YAML file, whose keys are these names; other flags and variables do not count
     /// then
     "config-file" = "",
-    /// Data folder [default: NAME.etcd; under the name synod: NAME.synod]
+    /// Data directory [default: NAME.etcd; under the name synod: NAME.synod]
     "data-dir" = "",
     /// Where to listen for the other members
     "listen-peer-urls" = "http://localhost:2380",
@@ -50,6 +50,9 @@ const HONOURED: &[Flag] = honoured! {
     "initial-cluster" = "",
     /// new; existing: join a cluster that runs, after `member add`
     "initial-cluster-state" = "new",
+    /// Synod: a member without data waits for the member of this name, and joins its cluster if that was created with another
+    /// --initial-cluster
+    "initial-cluster-founder" = "",
     /// Goes into the cluster id: tells clusters apart
     "initial-cluster-token" = "etcd-cluster",
     /// Milliseconds between a leader's heartbeats
@@ -106,7 +109,7 @@ const HONOURED: &[Flag] = honoured! {
     "enable-log-rotation" = "false",
     /// When: megabytes of a file, and days and number of old ones to keep (0: all)
     "log-rotation-config-json" = r#"{"maxsize": 100, "maxage": 0, "maxbackups": 0}"#,
-    /// Folder for the log, for example on a faster disk [default: the data folder]
+    /// Directory for the log, for example on a faster disk [default: DATA-DIR/member/wal]
     "wal-dir" = "",
     /// Where to listen for HTTP; --listen-client-urls has gRPC alone then
     "listen-client-http-urls" = "",
@@ -181,6 +184,8 @@ const HONOURED: &[Flag] = honoured! {
     "client-crl-file" = "",
     /// Hosts, for one of which a client's certificate must be
     "client-cert-allowed-hostname" = "",
+    /// Synod: common names, one of which a client's certificate must have (in etcd only a key of the file)
+    "client-cert-allowed-cn" = "",
     /// TLS for clients with a certificate that the member generates
     "auto-tls" = "false",
     /// TLS between members: this member's certificate

@@ -20,6 +20,8 @@ pub struct Founding {
     pub cluster: InitialCluster,
     /// Whether the cluster is new.
     pub state: ClusterState,
+    /// The member that knows whether the cluster exists already.
+    pub founder: Option<String>,
     /// This member's URLs for its peers; empty if not given.
     pub advertised: Vec<Address>,
     /// Whether the list of members was given.
@@ -61,7 +63,13 @@ impl Founding {
             }
         };
         let cluster = members(values, name, advertised)?;
-        Ok(Founding { cluster, state, ..Founding::alone(values, name) })
+        let founder = Some(values.get("initial-cluster-founder").to_owned()).filter(|name| !name.is_empty());
+        if let Some(founder) = founder.as_ref().filter(|name| !cluster.members.contains_key(*name)) {
+            return Err(ConfigError::new(format!(
+                "--initial-cluster-founder={founder}: --initial-cluster has no such member"
+            )));
+        }
+        Ok(Founding { cluster, state, founder, ..Founding::alone(values, name) })
     }
 
     /// Reads the flags for a member with data, which does not depend on them.
@@ -78,6 +86,7 @@ impl Founding {
         Founding {
             cluster: InitialCluster { token: values.get("initial-cluster-token").to_owned(), members },
             state: ClusterState::New,
+            founder: None,
             advertised: advertised.and_then(Result::ok).unwrap_or_default(),
             is_list_given: values.is_set("initial-cluster"),
             is_token_given: values.is_set("initial-cluster-token"),

@@ -23,7 +23,7 @@ pub struct Settings {
     pub name: String,
     /// The data folder.
     pub data_dir: PathBuf,
-    /// The folder of the log; `None`: the data folder.
+    /// The directory of the log; `None`: `member/wal` in the data directory.
     pub wal_dir: Option<PathBuf>,
     /// The `--initial-...` flags; irrelevant if the data folder belongs to a member already.
     pub founding: Founding,

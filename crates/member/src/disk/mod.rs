@@ -11,6 +11,7 @@
 mod applied;
 mod queue;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -81,13 +82,13 @@ pub(crate) struct DiskThreads<R, F> {
 }
 
 impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
-    /// Starts the threads of the member `name` for the files in `folder`.
+    /// Starts the threads of the member `name` for the files in `dirs`: those of the state and of the log.
     ///
     /// # Errors
     /// If a thread cannot be started.
     pub(crate) fn start(
         name: &str,
-        folder: &Path,
+        dirs: [&Path; 2],
         log: Log,
         applied: AppliedFile,
         inbox: Arc<Inbox>,
@@ -99,7 +100,7 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
         let mut log_keeper = LogKeeper {
             log,
             applied: applied.clone(),
-            folder: folder.to_owned(),
+            dirs: dirs.map(Path::to_owned).into(),
             queue: log_queue.clone(),
             snapshots: snapshot_queue.clone(),
             inbox: inbox.clone(),
@@ -223,7 +224,7 @@ impl Default for DiskNumbers {
 struct LogKeeper<R, F> {
     log: Log,
     applied: Arc<AppliedFile>,
-    folder: PathBuf,
+    dirs: BTreeSet<PathBuf>,
     queue: Arc<Queue<LogJob<R>>>,
     snapshots: Arc<Queue<SnapshotJob<F>>>,
     inbox: Arc<Inbox>,
@@ -356,7 +357,7 @@ impl<R: Wire, F> LogKeeper<R, F> {
 
     /// Measures the size of the files. It is informative only, so unreadable files count as empty.
     fn measure(&self) {
-        let entries = std::fs::read_dir(&self.folder).into_iter().flatten().flatten();
+        let entries = self.dirs.iter().flat_map(std::fs::read_dir).flatten().flatten();
         let bytes =
             entries.filter_map(|entry| entry.metadata().ok()).filter(|it| it.is_file()).map(|it| it.len());
         self.numbers.folder_bytes.store(bytes.sum(), Ordering::Relaxed);

@@ -16,6 +16,7 @@ use synod_front::values::Address;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
+use super::founder;
 use crate::config::{ClusterState, Settings};
 use crate::error::MemberError;
 use crate::folder::Membership;
@@ -74,6 +75,9 @@ pub(crate) async fn find(
         .collect();
     match settings.founding.state {
         ClusterState::Existing => join(settings, &others, security).await,
+        ClusterState::New if founder::must_join(settings, security).await => {
+            join(settings, &others, security).await
+        }
         ClusterState::New => {
             let membership = Membership::find(settings)?;
             if settings.protocol.disk_loss == DiskLoss::Forbidden {
@@ -82,6 +86,12 @@ pub(crate) async fn find(
             Ok(membership)
         }
     }
+}
+
+/// The IDs of the cluster and of its members, as the member at this address knows them.
+pub(super) async fn members_at(address: &Address, security: &PeerSecurity) -> Option<(u64, Vec<NodeId>)> {
+    let page = ask(address, security).await.ok()?;
+    Some((page.cluster, page.members.iter().map(|member| member.id).collect()))
 }
 
 /// The error for a member that lost its data.
@@ -155,7 +165,7 @@ async fn join(
         page.founders.into_iter().map(|founder| (founder.id, founder.name, founder.urls)).collect();
     let id = known.id;
     let peers: BTreeMap<_, _> = page.members.into_iter().map(|member| (member.id, member.urls)).collect();
-    Ok(Membership::of_joined(settings, page.cluster, id, founders, peers)?)
+    Ok(Membership::of_joined(settings, page.cluster, id, founders, peers))
 }
 
 /// The first description that any of the others returns.

@@ -8,6 +8,7 @@ pub(crate) mod ask;
 pub(crate) mod chores;
 pub(crate) mod clock;
 pub(crate) mod corruption;
+mod founder;
 mod health;
 pub(crate) mod image;
 pub(crate) mod inbox;

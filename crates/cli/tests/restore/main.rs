@@ -1,6 +1,8 @@
 //! `synod snapshot`: creates a new cluster from the snapshot of another.
 
+#[path = "../common/mod.rs"]
 mod common;
+mod directories;
 
 use std::fs;
 use std::path::Path;
@@ -156,7 +158,7 @@ fn invalid_snapshots_are_refused() {
     }
     assert!(restore(&[]).0);
     let (well, said) = restore(&[]);
-    assert!(!well && said.contains("is not empty"), "{said}");
+    assert!(!well && said.contains("not empty or could not be read"), "{said}");
 }
 
 /// Clients have continued since the snapshot was saved: a cluster with a raised revision reports their revisions as
@@ -205,52 +207,4 @@ fn an_older_snapshot_is_restored() {
     assert_eq!(cluster.hashes(13), [json!(2_794_249_161_u32)], "what the old cluster told");
     let leases = cluster.members[0].client().call("/v3/lease/leases", &json!({})).expect("leases");
     assert_eq!(leases["leases"].as_array().map(Vec::len), Some(1));
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a folder");
-    for entry in fs::read_dir(from).expect("readable").map(|entry| entry.expect("an entry").path()) {
-        let target = to.join(entry.file_name().expect("a name"));
-        if entry.is_dir() {
-            copy(&entry, &target);
-        } else {
-            fs::copy(&entry, &target).expect("copied");
-        }
-    }
-}
-
-/// A folder that etcdutl has restored is served as it is, also after a restart; only with the members that it is for.
-#[test]
-fn a_folder_of_etcdutl_is_taken_over() {
-    let temporary = tempfile::tempdir().expect("a folder");
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../etcd-files/tests/fixtures");
-    let data = temporary.path().join("data");
-    copy(&fixtures.join("restored"), &data);
-    let endpoint = format!("127.0.0.1:{}", common::free_ports(1)[0]);
-    let serve = |peer: &str| {
-        let mut command = Command::new(SYNOD);
-        common::quiet(&mut command)
-            // The members' URL is a relative path.
-            .current_dir(temporary.path())
-            .args(["serve", "--name=m0", "--data-dir=data", &format!("--listen-peer-urls={peer}")])
-            .args([
-                format!("--listen-client-urls=http://{endpoint}"),
-                format!("--advertise-client-urls=http://{endpoint}"),
-            ])
-            .args([format!("--initial-advertise-peer-urls={peer}"), format!("--initial-cluster=m0={peer}")]);
-        command
-    };
-    let (status, said) = ended(&mut serve("unix://other:1"));
-    assert!(!status.success() && said.contains("was restored for the members"), "{said}");
-    assert!(data.join("member/snap/db").exists(), "nothing was changed");
-    let read = |words: &[&str]| {
-        ended(Command::new(SYNOD).args(["--user=root:secret", "--endpoints", &endpoint]).args(words))
-    };
-    for _ in 0..2 {
-        let mut member = serve("unix://m0:1").stderr(std::process::Stdio::null()).spawn().expect("it starts");
-        until("the restored key is there", || read(&["get", "last"]).1 == "last\nword\n");
-        member.kill().expect("killed");
-        member.wait().expect("gone");
-    }
-    assert!(data.join("etcd-member/snap/db").exists());
 }

@@ -1,0 +1,49 @@
+//! `--initial-cluster-founder`: tells a new cluster from one that has grown, where both get the same flags.
+//!
+//! A StatefulSet gives every pod the list of all pods. After `replicas` is raised, the new pods can be a majority of that
+//! list, and would create a second, empty cluster. So a member without data does nothing until the founder has said which
+//! cluster it belongs to.
+
+use std::time::Duration;
+
+use synod_core::NodeId;
+use tokio::time::{Instant, sleep};
+
+use super::joining;
+use crate::config::Settings;
+use crate::folder::Membership;
+use crate::transport::secure::PeerSecurity;
+
+/// The pause between two attempts to reach the founder.
+const RETRY: Duration = Duration::from_millis(250);
+/// The interval of the log line while it does not answer.
+const REPORT: Duration = Duration::from_secs(10);
+
+/// Whether this member without data must join a cluster, because its flags do not describe that cluster's creation.
+pub(super) async fn must_join(settings: &Settings, security: &PeerSecurity) -> bool {
+    let Some(founder) = &settings.founding.founder else { return false };
+    let told = Membership::told(settings);
+    let differs =
+        |(cluster, members): (u64, Vec<NodeId>)| cluster != told.cluster || !members.contains(&told.member);
+    let is_founder = *founder == settings.name;
+    // The founder cannot wait for the others, who wait for it. It asks them once, in case it has lost its data.
+    let listed = settings.founding.cluster.members.iter();
+    let asked: Vec<_> =
+        listed.filter(|(name, _)| (*name == founder) != is_founder).flat_map(|(_, urls)| urls).collect();
+    let mut report_at = Instant::now() + RETRY;
+    loop {
+        let asking = asked.iter().map(|address| joining::members_at(address, security));
+        let answers: Vec<_> = futures_util::future::join_all(asking).await.into_iter().flatten().collect();
+        if is_founder || !answers.is_empty() {
+            return answers.into_iter().any(differs);
+        }
+        if Instant::now() >= report_at {
+            tracing::warn!(
+                founder,
+                "waiting for the founder; if it is gone, start with --initial-cluster-state=existing"
+            );
+            report_at = Instant::now() + REPORT;
+        }
+        sleep(RETRY).await;
+    }
+}
