@@ -12,6 +12,7 @@
 mod common;
 
 mod bench;
+mod config_keys;
 mod disk_full;
 mod documents;
 mod files;

@@ -1,20 +1,22 @@
-//! `--config-file`: etcd's YAML file, whose keys are flag names.
+//! `--config-file`: etcd's YAML file, read as leniently as etcd reads it.
 //!
-//! As in etcd, a file replaces all flags and variables, and unknown keys are ignored with a warning. The two sections
-//! on certificates hold the flags of the same names, for clients and for peers.
+//! A file replaces all flags and variables. Its keys are flag names, or stand in [`keys`]. An empty value leaves the
+//! default, the last of repeated keys counts, and unknown keys are ignored with a warning, unless they may restrict access.
 
-use std::path::Path;
+use std::io::Read;
 
-use serde_json::Value;
+use serde_json::{Map, Number, Value};
+use serde_saphyr::DuplicateKeyPolicy;
 use synod_front::values::ConfigError;
 
 use super::flags;
+use super::keys::{self, Meaning};
 use super::values::Values;
 
 /// Bytes of the file for `--config-file`; a larger one is refused.
 const BYTES_MAX: u64 = 1 << 20;
-/// The sections, and the prefix of their keys' flags.
-const SECTIONS: [(&str, &str); 2] = [("client-transport-security", ""), ("peer-transport-security", "peer-")];
+/// What etcd's sample file has for `initial-cluster`.
+const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
 
 /// Reads the values from a file.
 ///
@@ -22,62 +24,152 @@ const SECTIONS: [(&str, &str); 2] = [("client-transport-security", ""), ("peer-t
 /// If the file is unreadable or not YAML, or if a flag refuses its value.
 pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
     let wrong = |what: String| ConfigError::new(format!("--config-file={path}: {what}"));
-    let length = std::fs::metadata(Path::new(path)).map_err(|error| wrong(error.to_string()))?.len();
-    if length > BYTES_MAX {
-        return Err(wrong(format!("it has {length} bytes; no configuration is longer than {BYTES_MAX}")));
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| wrong(error.to_string()))? as u64 > BYTES_MAX {
+        return Err(wrong(format!("it is longer than the limit of {BYTES_MAX} bytes")));
     }
-    let text = std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
+    let text = decode(bytes)
+        .ok_or_else(|| wrong("it is not text in UTF-8 or UTF-16; save it as UTF-8".to_owned()))?;
     parse(&text).map_err(|error| wrong(error.to_string()))
+}
+
+/// YAML may be UTF-16 with a byte order mark, which is what PowerShell writes.
+fn decode(bytes: Vec<u8>) -> Option<String> {
+    let unit = match bytes[..] {
+        [0xff, 0xfe, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        _ => return String::from_utf8(bytes).ok(),
+    };
+    let (units, []) = bytes.as_chunks() else { return None };
+    char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
 }
 
 fn parse(text: &str) -> Result<Values, ConfigError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let read: Value = match text.trim().is_empty() {
-        true => Value::Null,
-        false => serde_saphyr::from_str(text).map_err(|error| ConfigError::new(error.to_string()))?,
+    let documents = |duplicate_keys| {
+        let options = serde_saphyr::options! { duplicate_keys: duplicate_keys, with_snippet: false };
+        serde_saphyr::from_multiple_with_options::<Value>(text, options)
     };
     let mut values = Values::default();
-    match read {
-        Value::Null => {}
-        Value::Object(keys) => {
-            for (key, value) in &keys {
-                match (SECTIONS.iter().find(|(section, _)| section == key), value) {
-                    (Some((_, prefix)), Value::Object(inner)) => {
-                        for (key, value) in inner {
-                            set(&mut values, &format!("{prefix}{key}"), value)?;
-                        }
-                    }
-                    (Some(_), Value::Null) => {}
-                    _ => set(&mut values, key, value)?,
-                }
-            }
-        }
-        _ => return Err(ConfigError::new("it is no list of `flag: value`")),
+    let all = documents(DuplicateKeyPolicy::LastWins).map_err(|error| ConfigError::new(error.to_string()))?;
+    if let Some(place) = documents(DuplicateKeyPolicy::Error).err().and_then(|error| error.location()) {
+        values.warn(format!(
+            "the configuration file repeats a key in line {}; the last value counts",
+            place.line()
+        ));
+    }
+    if all.iter().skip(1).any(|document| !document.is_null()) {
+        values
+            .warn("the configuration file has several YAML documents; only the first one counts".to_owned());
+    }
+    match all.first() {
+        None | Some(Value::Null) => {}
+        Some(Value::Object(keys)) => set_all(&mut values, "", keys)?,
+        Some(_) => return Err(ConfigError::new("it is no list of `flag: value`")),
+    }
+    // Unlike the command line, the file may leave this to its default.
+    if !values.is_set("advertise-client-urls") {
+        let default = values.get("advertise-client-urls").to_owned();
+        values.set("advertise-client-urls", &default)?;
+    }
+    let discovers = values.is_set("discovery-srv") || values.is_set("discovery-endpoints");
+    if discovers && values.get("initial-cluster") == DEFAULT_CLUSTER {
+        values.set("initial-cluster", "")?;
     }
     Ok(values)
 }
 
-fn set(values: &mut Values, key: &str, value: &Value) -> Result<(), ConfigError> {
-    if flags::find(key).is_none() {
-        values.warn(format!("the configuration file's key {key} is no flag: it is passed over"));
-        return Ok(());
+fn set_all(values: &mut Values, prefix: &str, keys: &Map<String, Value>) -> Result<(), ConfigError> {
+    for (key, value) in keys {
+        let path = format!("{prefix}{key}");
+        match (keys::meaning(&path), value) {
+            (Meaning::Section, Value::Object(inner)) => set_all(values, &format!("{path}."), inner)?,
+            (Meaning::Section | Meaning::NoEffect | Meaning::Unenforced, _) if is_unset(value) => {}
+            (Meaning::Section, _) => {
+                return Err(ConfigError::new(format!("{path}: expected a section of keys")));
+            }
+            (Meaning::Flag(flag), _) => {
+                set(values, flag, value).map_err(|wrong| ConfigError::new(format!("{path}: {wrong}")))?;
+            }
+            (Meaning::NoEffect, _) => {
+                values.warn(format!("the configuration file's key {path} has no effect"))
+            }
+            (Meaning::Unknown, _) => {
+                let hint =
+                    flags::nearest(key).map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+                values.warn(format!("the configuration file's key {path} is unknown, and ignored{hint}"));
+            }
+            (Meaning::Unenforced, _) => {
+                return Err(ConfigError::new(format!(
+                    "{path}: Synod cannot enforce this key, and ignoring it could weaken security; correct or remove it"
+                )));
+            }
+        }
     }
-    match as_flag(value) {
-        Some(text) => values.set(key, &text),
-        None => Err(ConfigError::new(format!(
-            "{key}: allowed is a text, a number, true, false or a list of these"
-        ))),
+    Ok(())
+}
+
+/// Whether a value asks for nothing.
+fn is_unset(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::Bool(true) => false,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(all) => all.is_empty(),
+        Value::Object(all) => all.is_empty(),
     }
 }
 
-/// The value in the syntax of the command line.
-fn as_flag(value: &Value) -> Option<String> {
+fn set(values: &mut Values, flag: &'static str, value: &Value) -> Result<(), ConfigError> {
+    let wrong = || ConfigError::new("allowed is a text, a number, true, false or a list of these");
+    let keeps_default = match value {
+        Value::Number(_) => keys::zero_is_default(flag),
+        // YAML reads `off` as false.
+        Value::Bool(_) => flag == "proxy",
+        // The token is part of the members' IDs, also when it is empty.
+        Value::String(_) => flag != "initial-cluster-token",
+        _ => true,
+    };
+    match value {
+        _ if keeps_default && is_unset(value) => Ok(()),
+        Value::Number(nanoseconds) if keys::is_duration(flag) => {
+            values.set(flag, &format!("{}ns", whole(nanoseconds)))
+        }
+        Value::Array(all) => {
+            values.set_list(flag, all.iter().map(text).collect::<Option<_>>().ok_or_else(wrong)?)
+        }
+        // A set, as Go writes it.
+        Value::Object(all) if matches!(flag, "cors" | "host-whitelist") => {
+            values.set_list(flag, all.keys().cloned().collect())
+        }
+        Value::Object(_) => Err(wrong()),
+        _ => values.set(flag, &text(value).ok_or_else(wrong)?),
+    }
+}
+
+/// A single value in the syntax of the command line.
+fn text(value: &Value) -> Option<String> {
     match value {
         Value::Null => Some(String::new()),
-        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
+        Value::Bool(switch) => Some(switch.to_string()),
+        Value::Number(number) => Some(whole(number)),
         Value::String(text) => Some(text.clone()),
-        Value::Array(all) => Some(all.iter().map(as_flag).collect::<Option<Vec<_>>>()?.join(",")),
-        Value::Object(_) => None,
+        // A URL, as Go writes it.
+        Value::Object(url) => {
+            let part = |name| url.get(name).and_then(Value::as_str);
+            Some(format!("{}://{}{}", part("Scheme")?, part("Host")?, part("Path").unwrap_or_default()))
+        }
+        Value::Array(_) => None,
+    }
+}
+
+/// A number without a fraction as an integer: templates write 8589934592 as 8.589934592e+09.
+fn whole(number: &Number) -> String {
+    match number.as_f64() {
+        Some(float) if number.is_f64() && float.fract() == 0.0 => format!("{float:.0}"),
+        _ => number.to_string(),
     }
 }
 
@@ -96,6 +188,41 @@ mod tests {
         assert_eq!(got, ["m1", "200", "stderr", "m1=http://h:1"]);
         assert!(values.warnings().iter().any(|warning| warning.contains("favourite")));
         assert!(parse("").expect("nothing").warnings().is_empty());
+        let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(decode(utf16).as_deref(), Some(text));
+    }
+
+    /// What templates and programs leave in a file means what it means to etcd.
+    #[test]
+    fn generated_files_are_read() {
+        for (text, flag, expected) in [
+            ("initial-cluster-state:", "initial-cluster-state", "new"),
+            ("log-level: ''", "log-level", "info"),
+            ("snapshot-count: 5\nsnapshot-count: 7", "snapshot-count", "7"),
+            ("snapshot-count: 0", "snapshot-count", "10000"),
+            ("quota-backend-bytes: 8.589934592e+09", "quota-backend-bytes", "8589934592"),
+            ("quota-backend-bytes: 8_589_934_592", "quota-backend-bytes", "8589934592"),
+            ("experimental-warning-apply-duration: 3e8", "warning-apply-duration", "300000000ns"),
+            ("corrupt-check-time: 5m", "corrupt-check-time", "5m"),
+            ("---\nName: a\nproxy: off\n---\n", "name", "a"),
+            ("name: a\n---\nname: b", "name", "a"),
+            ("socket-options: {reuse-port: yes}", "socket-reuse-port", "true"),
+            ("discovery-config: {client: {auth: {username: u}}}", "discovery-user", "u"),
+            ("discovery-srv: d\ninitial-cluster: default=http://localhost:2380", "initial-cluster", ""),
+            ("PeerTLSInfo: {CRLFile: r.crl, CertFile: ''}", "peer-crl-file", "r.crl"),
+            ("HostWhitelist: {a: {}, b: {}}", "host-whitelist", "a,b"),
+            ("ListenPeerUrls: [{Scheme: http, Host: 'h:1'}]", "listen-peer-urls", "http://h:1"),
+        ] {
+            assert_eq!(parse(text).expect(text).get(flag), expected, "{text}");
+        }
+        assert!(parse("name: a\nname: b").expect("a file").warnings()[0].contains("line 2"));
+    }
+
+    /// A list of allowed names stays as it is: splitting or dropping an entry would admit other certificates.
+    #[test]
+    fn allowed_names_are_exact() {
+        let values = parse("peer-transport-security: {allowed-cn: ['Shop, Inc.', '']}").expect("a file");
+        assert_eq!(values.words("peer-cert-allowed-cn"), ["Shop, Inc.", ""]);
     }
 
     /// Invalid files and unsupported values are refused by name.
@@ -106,6 +233,8 @@ mod tests {
             ("name: [", "line"),
             ("heartbeat-interval: {a: 1}", "heartbeat-interval"),
             ("peer-transport-security:\n  client-cert-auth: maybe", "true or false"),
+            ("peer-transport-security: {allowed-cns: [a]}", "allowed-cns: Synod cannot enforce"),
+            ("client-transport-security: true", "expected a section"),
         ] {
             let wrong = parse(text).expect_err(text).to_string();
             assert!(wrong.contains(named), "{text}: {wrong}");

@@ -10,6 +10,7 @@ mod flags;
 mod founding;
 mod gates;
 mod help;
+mod keys;
 mod logs;
 mod parse;
 mod ports;

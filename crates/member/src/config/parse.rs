@@ -58,12 +58,47 @@ pub fn parse(
         };
         values.put(flag, value, From::CommandLine)?;
     }
-    read_environment(&mut values, environment)?;
-    match values.get("config-file") {
-        "" => Ok(Invocation::Run(values)),
-        path => file::read(path).map(Invocation::Run),
+    let environment: BTreeMap<String, String> = environment.collect();
+    let beside_file = |name: &str| match values.is_set(name) {
+        true => values.get(name),
+        false => environment.get(&flags::variable(name)).map_or("", String::as_str),
+    };
+    let path = beside_file("config-file");
+    if path.is_empty() {
+        read_environment(&mut values, environment.into_iter())?;
+        return Ok(Invocation::Run(values));
+    }
+    let from_file = file::read(path)?;
+    let restricts = |name: &str, value: &str| {
+        !matches!(value, "" | "*") && synod_front::values::boolean(name, value) != Ok(false)
+    };
+    match RESTRICTING
+        .iter()
+        .find(|name| restricts(name, beside_file(name)) && !restricts(name, from_file.get(name)))
+    {
+        None => Ok(Invocation::Run(from_file)),
+        Some(name) => Err(ConfigError::new(format!(
+            "--{name} (or {}) would not be enforced, because --config-file={path} replaces all flags and variables: move it into \
+             the file, or remove it",
+            flags::variable(name)
+        ))),
     }
 }
+
+/// The flags that restrict access, and so must not be dropped when a configuration file replaces them.
+const RESTRICTING: [&str; 11] = [
+    "client-cert-allowed-cn",
+    "client-cert-allowed-hostname",
+    "client-cert-auth",
+    "client-crl-file",
+    "host-whitelist",
+    "peer-cert-allowed-cn",
+    "peer-cert-allowed-hostname",
+    "peer-client-cert-auth",
+    "peer-crl-file",
+    "peer-trusted-ca-file",
+    "trusted-ca-file",
+];
 
 fn stray(word: &str) -> ConfigError {
     match word {
@@ -87,7 +122,8 @@ fn read_environment(
         }
         let Some(flag) = by_variable.get(&variable) else {
             if !FOREIGN_VARIABLES.contains(&variable.as_str()) {
-                values.warn(format!("unrecognized environment variable {variable}={value}"));
+                // Not its value: start scripts keep passwords in such variables.
+                values.warn(format!("unrecognized environment variable {variable}"));
             }
             continue;
         };
@@ -150,6 +186,23 @@ mod tests {
         assert_eq!(run(&[], &[("ETCD_NMAE", "e")]).unwrap().warnings().len(), 1);
         let refused = run(&[], &[("ETCD_DISCOVERY", "https://discovery.example")]).unwrap_err();
         assert!(refused.contains("not supported") && refused.contains("ETCD_DISCOVERY"), "{refused}");
+    }
+
+    /// A file replaces flags and variables, whatever they say, unless one of them restricts access and the file does not.
+    #[test]
+    fn a_file_does_not_drop_restrictions() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, "name: filed\npeer-transport-security: {client-cert-auth: true}")
+            .expect("written");
+        let path = file.path().to_str().expect("text");
+        let environment =
+            [("ETCD_CONFIG_FILE", path), ("ETCD_NAME", "e"), ("ETCD_CLIENT_CERT_AUTH", "false")];
+        assert_eq!(run(&["--name=a", "--peer-client-cert-auth"], &environment).unwrap().get("name"), "filed");
+        let wrong = run(&["--peer-cert-allowed-cn=a"], &environment).unwrap_err();
+        assert!(
+            wrong.contains("--peer-cert-allowed-cn") && wrong.contains("would not be enforced"),
+            "{wrong}"
+        );
     }
 
     /// Unsupported values are refused by name; a value that changes nothing is accepted.

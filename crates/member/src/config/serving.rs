@@ -53,13 +53,13 @@ impl Serving {
             txn_ops_max: values.integer("max-txn-ops", 1, 1 << 20)? as usize,
             request_bytes_max: values.integer("max-request-bytes", 1, REQUEST_BYTES_MAX)? as usize,
             gateway_calls_max: values.integer("max-concurrent-streams", 1, u32::MAX.into())? as u32,
-            learners_max: values.integer("max-learners", 1, 31)? as usize,
+            learners_max: values.integer("max-learners", 0, 31)? as usize,
             strict_reconfig: values.boolean("strict-reconfig-check")?,
             progress_interval,
             election_timeout,
             ..service::Options::default()
         };
-        let access = Access::new(words(values.get("host-whitelist")), words(values.get("cors")));
+        let access = Access::new(words(values, "host-whitelist"), words(values, "cors"));
         Ok(Serving { calls, access, has_gateway: values.boolean("enable-grpc-gateway")? })
     }
 }
@@ -81,9 +81,8 @@ impl Observing {
     }
 }
 
-fn words(text: &str) -> Vec<String> {
-    let words: Vec<String> =
-        text.split(',').map(str::trim).filter(|w| !w.is_empty()).map(str::to_owned).collect();
+fn words(values: &Values, flag: &str) -> Vec<String> {
+    let words = values.words(flag);
     if words.is_empty() { vec!["*".to_owned()] } else { words }
 }
 

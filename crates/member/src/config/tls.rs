@@ -92,10 +92,6 @@ fn pair(values: &Values, certificate: &str, key: &str) -> Result<Option<(PathBuf
     }
 }
 
-fn names(values: &Values, flag: &str) -> Vec<String> {
-    values.get(flag).split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
-}
-
 fn choices(values: &Values) -> Result<Choices, ConfigError> {
     Choices::parse(values.get("tls-min-version"), values.get("tls-max-version"), values.get("cipher-suites"))
         .map_err(|wrong| ConfigError::new(wrong.to_string()))
@@ -181,8 +177,8 @@ fn port(
 
 /// Reads the flags for clients.
 fn clients(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Option<PortTls>, ConfigError> {
-    let hosts = names(values, "client-cert-allowed-hostname");
-    let allowed = Allowed { hosts, ..Allowed::default() };
+    let hosts = values.words("client-cert-allowed-hostname");
+    let allowed = Allowed { hosts, common_names: values.words("client-cert-allowed-cn") };
     let mut port = port(values, &CLIENTS, allowed, data_dir, addresses)?;
     if let Some(port) = &mut port {
         port.files.rules.speaks = &["h2", "http/1.1"];
@@ -194,8 +190,8 @@ fn clients(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Op
 /// Reads the flags for members.
 fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<PeerTls, ConfigError> {
     let allowed = Allowed {
-        common_names: names(values, "peer-cert-allowed-cn"),
-        hosts: names(values, "peer-cert-allowed-hostname"),
+        common_names: values.words("peer-cert-allowed-cn"),
+        hosts: values.words("peer-cert-allowed-hostname"),
     };
     if !allowed.common_names.is_empty() && !allowed.hosts.is_empty() {
         return Err(ConfigError::new(

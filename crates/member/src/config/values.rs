@@ -13,6 +13,8 @@ use crate::flag::{Flag, Kind, Support};
 #[derive(Clone, Debug, Default)]
 pub struct Values {
     set: BTreeMap<&'static str, (String, From)>,
+    /// The exact entries of the lists in a configuration file.
+    lists: BTreeMap<&'static str, Vec<String>>,
     warnings: Vec<String>,
 }
 
@@ -61,6 +63,20 @@ impl Values {
     /// The value of a flag that takes addresses to listen on.
     pub(super) fn bind_list(&self, name: &str) -> Result<Vec<Address>, ConfigError> {
         values::bind_list(name, self.get(name))
+    }
+
+    /// The value of a flag that takes names, separated by commas.
+    pub(super) fn words(&self, name: &str) -> Vec<String> {
+        let split =
+            || self.get(name).split(',').map(str::trim).filter(|word| !word.is_empty()).map(str::to_owned);
+        self.lists.get(name).cloned().unwrap_or_else(|| split().collect())
+    }
+
+    /// Sets a flag to a list, whose entries may contain commas.
+    pub(super) fn set_list(&mut self, name: &'static str, list: Vec<String>) -> Result<(), ConfigError> {
+        self.set(name, &list.join(","))?;
+        self.lists.insert(name, list);
+        Ok(())
     }
 
     /// Whether the flag was set.
@@ -118,7 +134,11 @@ impl Values {
                     Kind::Switch => {
                         values::boolean(flag.name, &value) != values::boolean(flag.name, flag.default)
                     }
-                    Kind::Value => value != flag.default,
+                    Kind::Value => match [&value, flag.default].map(|text| values::duration(flag.name, text))
+                    {
+                        [Ok(given), Ok(default)] => given != default,
+                        _ => value != flag.default,
+                    },
                 };
                 if differs {
                     self.warnings.push(format!("--{}={value}: {instead}", flag.name));
