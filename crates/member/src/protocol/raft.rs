@@ -21,7 +21,9 @@ impl Served for Raft {
     const COORDINATOR: Coordinator = Coordinator::Leader;
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
-        let mut options = from.timed(Options::timed, Options::for_one);
+        // Also for a single founder: kubeadm grows every cluster from one member, and `eager_start` already elects it at once.
+        let mut options =
+            Options::timed(from.settings.timing.heartbeat, from.settings.timing.election_timeout);
         options.pre_vote = from.settings.protocol_flags.switch("pre-vote")?;
         options.eager_start = from.settings.protocol_flags.switch("initial-election-tick-advance")?;
         options.lease_reads = from.settings.protocol_flags.switch(LEASE_READS.name)?;
