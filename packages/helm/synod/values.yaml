@@ -1,6 +1,6 @@
-# Members. To add one to a running cluster: `synod member add` first, then raise this with clusterState=existing.
+# Members. To add one to a running cluster, run `synod member add` and raise this by one. A pod that was not added stays unready.
 replicas: 3
-# new, or existing for members that join.
+# new: pods without data ask the first pod whether to create the cluster or to join it. existing: they only join.
 clusterState: new
 
 image:

@@ -58,6 +58,7 @@ spec:
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --initial-cluster={{ include "synod.initialCluster" . }}
             - --initial-cluster-state={{ .Values.clusterState }}
+            - --initial-cluster-founder={{ .Release.Name }}-0
             - --initial-cluster-token={{ .Release.Namespace }}-{{ .Release.Name }}
             {{- if .Values.tls.clientSecret }}
             - --cert-file=/tls/client/tls.crt
@@ -78,10 +79,11 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
-          # The time to read a large data folder, or to wait for the other members.
+          # The time to read a large data directory. Not /readyz: a learner, or a member without a majority, is alive and not ready.
           startupProbe:
-            httpGet: {path: /readyz, port: metrics}
+            httpGet: {path: /livez, port: metrics}
             periodSeconds: 5
+            timeoutSeconds: 5
             failureThreshold: 120
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
