@@ -145,10 +145,14 @@ etcd-suites:
 e2e-etcd:
     bench/e2e-etcd
 
-# A real kube-apiserver on Synod and on etcd (docs/kubernetes.md). Needs both programs, see `bench/kube --help`.
-kube:
+# Record what a real etcd does with every key of its configuration file; the tests replay it. Needs that etcd's source in Go's module cache.
+config-keys etcd:
+    bench/config-keys {{etcd}} "$(go env GOMODCACHE)"
+
+# A real kube-apiserver on Synod and on etcd, founded as kubeadm does (docs/kubernetes.md). For the programs see `bench/kube --help`.
+kube *flags:
     cargo build --release
-    bench/kube --into docs/kubernetes.md
+    bench/kube {{flags}} --into docs/kubernetes.md
 
 # What each protocol gives and costs, and how that grows with the members; with `cargo xtask figures` into docs/figures.md.
 family:
