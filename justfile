@@ -136,6 +136,10 @@ soak *flags:
 stores *programs:
     cargo run --release -- bench stores {{programs}} --markdown target/stores.md
 
+# Record what etcdctl prints, for the comparison in the tests; `programs` is a directory with etcd and etcdctl 3.7.4.
+record-etcdctl programs:
+    ETCD_PROGRAMS="$(realpath {{programs}})" cargo test --release -p synod-cli --test as_etcdctl comparison::record -- --ignored
+
 # The suites of etcd 3.7, unchanged, against our binary (docs/e2e-etcd.md). Needs Go's test binaries, see `bench/etcd-suites --help`.
 etcd-suites:
     cargo build --release

@@ -94,7 +94,7 @@ pub(super) async fn run(connection: &Connection, check: &Check) -> Result<ExitCo
         "--prefix: it must not be empty, because all keys with it are deleted at the end"
     );
     if Style::get().is_etcdctl {
-        refuse_used_prefix(connection, &load.prefix).await?;
+        refuse_used_prefix(connection, &load.prefix, matches!(check, Check::Perf(_))).await?;
     }
     let mut verdicts = Vec::new();
     let is_good = match check {
@@ -108,7 +108,7 @@ pub(super) async fn run(connection: &Connection, check: &Check) -> Result<ExitCo
 }
 
 /// Users of etcdctl rely on it not to delete keys that were there before.
-async fn refuse_used_prefix(connection: &Connection, prefix: &str) -> Result<()> {
+async fn refuse_used_prefix(connection: &Connection, prefix: &str, is_perf: bool) -> Result<()> {
     let range_end = kv::prefix_end(prefix.as_bytes()).into();
     let request =
         pb::RangeRequest { key: prefix.to_owned().into(), range_end, limit: 1, ..Default::default() };
@@ -117,7 +117,9 @@ async fn refuse_used_prefix(connection: &Connection, prefix: &str) -> Result<()>
     if found.kvs.is_empty() {
         return Ok(());
     }
-    let error = anyhow!("prefix {prefix:?} has keys. Delete with etcdctl del --prefix {prefix} first");
+    let quote = if is_perf { "'" } else { "" };
+    let error =
+        anyhow!("prefix {prefix:?} has keys. Delete with {quote}etcdctl del --prefix {prefix}{quote} first");
     Err(with_status(etcdctl_status::INVALID_INPUT, error))
 }
 

@@ -63,8 +63,11 @@ pub(super) fn response(method: Method, response: &impl Message) -> Result<String
         ]),
         _ => members(&message, hex),
     };
-    for (_, keys) in all.iter_mut().filter(|(name, keys)| name == "keys" && keys == "[]") {
-        "null".clone_into(keys);
+    // These are nil slices in Go.
+    for (_, list) in
+        all.iter_mut().filter(|(name, list)| (name == "keys" || name == "Events") && list == "[]")
+    {
+        "null".clone_into(list);
     }
     Ok(object(all))
 }

@@ -157,7 +157,7 @@ async fn keep_alive(connection: &Connection, id: i64, once: bool) -> Result<()> 
     match (is_etcdctl, once) {
         (false, _) => return Err(no_lease(id)),
         (true, true) => return Err(bad_connection(anyhow!("etcdserver: requested lease not found"))),
-        (true, false) if connection.format == Format::Json => {}
+        (true, false) if connection.format != Format::Simple => {}
         (true, false) => print::say(&format!("lease {} expired or revoked.", lease_id(id))),
     }
     Ok(())

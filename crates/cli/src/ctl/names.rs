@@ -52,7 +52,10 @@ enum EtcdctlCommand {
 
 /// The command line of `etcdctl`. As there, an empty variable counts as unset, and a switch's variable may be 1 or 0.
 pub(super) fn etcdctl_command() -> clap::Command {
-    Etcdctl::command().mut_args(|arg| {
+    // A negative number means "none", as 0 does.
+    let any_number = |arg: clap::Arg| arg.value_parser(clap::value_parser!(i64));
+    let get = |get: clap::Command| get.mut_arg("limit", any_number).mut_arg("rev", any_number);
+    Etcdctl::command().mut_subcommand("get", get).mut_args(|arg| {
         let is_empty = arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
         let arg = if is_empty { arg.env(None) } else { arg };
         let is_boolean = matches!(arg.get_action(), ArgAction::SetTrue) || arg.is_require_equals_set();

@@ -1,6 +1,11 @@
 //! The program under the name `etcdctl`, with the flags that etcd's own has.
 
+#[path = "../common/mod.rs"]
 mod common;
+mod comparison;
+mod long_running;
+mod normalise;
+mod script;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
