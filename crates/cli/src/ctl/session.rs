@@ -6,7 +6,7 @@
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 use prost::Message;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
@@ -17,7 +17,6 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::style::Style;
 use super::target::{Connection, Endpoint, Refusal, explain, no_answer};
-use super::usage::Usage;
 
 /// The pause after the first failure; it doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -86,7 +85,10 @@ impl<'a> Session<'a> {
         let (mut failures, limit) = (Failures::default(), self.timeout.unwrap_or(Duration::MAX));
         loop {
             let attempt = async {
-                let mut client = self.client().await?;
+                // A frozen member must not use up the time that another one needs.
+                let connect_limit = if self.endpoints.len() > 1 { limit } else { Duration::MAX };
+                let connecting = tokio::time::timeout(connect_limit, self.client());
+                let mut client = connecting.await.ok().context("connecting has timed out")??;
                 self.sent = Instant::now();
                 let Ok(response) = tokio::time::timeout(limit, client.call::<M>(method, request)).await
                 else {
@@ -203,7 +205,6 @@ impl<'a> Session<'a> {
                 return if login::can_log_in() && failures.logins <= LOGINS { Ok(()) } else { Err(error) };
             }
             Some(refusal) if !refusal.is_transient => return Err(error),
-            None if error.is::<Usage>() => return Err(error),
             _ => failures.logins = 0,
         }
         let since = *failures.since.get_or_insert_with(Instant::now);
