@@ -1,7 +1,8 @@
 //! Nines: how long a year's worth of "almost always" is, what a cluster makes of its members' nines, and what is measured.
 //!
-//! [`year`] lets simulated clusters live for years; [`recorded`] reads the history of a real run.
+//! [`year`] lets simulated clusters live for years under [`faults`]; [`recorded`] reads the history of a real run.
 
+pub mod faults;
 pub mod recorded;
 pub mod year;
 

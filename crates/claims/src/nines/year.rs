@@ -1,10 +1,15 @@
-//! Years of a simulated cluster: what its clients had to do without, and why.
+//! Years of a simulated cluster: for how long it answered no client, and why.
 //!
-//! Causes come at random moments of the year, each at its own rate, and some last for long. The simulator runs what follows each change until
-//! it has settled; the calm hours in between, in which nothing changes, are counted as the cluster was when they began. So a year takes a second, and
-//! nothing that can go wrong is left out: two causes that overlap meet in the same world.
+//! Faults come at random moments of the year, each cause at its own rate. After each change the simulator runs until the cluster is in one of
+//! two steady states, and only then skips to the next change:
 //!
-//! The service is down while no client gets an answer for longer than [`LIMIT`], although several ask all the time, each of any member.
+//! - A majority is up and connected, and each of its members answers. The skipped time counts as uptime.
+//! - No majority is, and no member answers. The skipped time counts as downtime, and is reported separately.
+//!
+//! Every other outage is simulated to its end, and a cluster that reaches neither state is a violation. A pause is never skipped: it ends by the
+//! simulator's clock, so it would reach into the next fault, which may be days later.
+//!
+//! Each member has one client that writes all the time. The service is down while none of them gets an answer for longer than [`LIMIT`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,6 +18,7 @@ use serde::Serialize;
 use synod_core::{NodeId, Rng, Role, Time};
 use synod_sim::machine::Ask;
 
+use super::faults::{ActiveFaults, Cause, Change, Edge, Rates, calendar};
 use super::{Share, YEAR};
 use crate::lab::{self, Agenda, Family, ReadLevel, RunOptionsError, World, is_answered};
 
@@ -20,84 +26,20 @@ use crate::lab::{self, Agenda, Family, ReadLevel, RunOptionsError, World, is_ans
 pub const LIMIT: Duration = Duration::from_millis(100);
 /// A request that is not answered by then has failed.
 pub const PATIENCE: Duration = Duration::from_secs(1);
-
-/// Why a member, or all of them, are not there.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Cause {
-    /// A process ends, and is started again.
-    Crash,
-    /// A new release: each member is started anew, one after the other.
-    Upgrade,
-    /// A process or its machine stands still.
-    Pause,
-    /// A member is cut off from all others.
-    Cut,
-    /// A machine is broken, and another one's turn comes after hours.
-    Machine,
-    /// All are down at once: power, a configuration, an operator.
-    Common,
-}
-
-impl Cause {
-    /// All of them.
-    pub const ALL: [Cause; 6] =
-        [Cause::Crash, Cause::Upgrade, Cause::Pause, Cause::Cut, Cause::Machine, Cause::Common];
-
-    /// The name on the command line.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Cause::Crash => "crash",
-            Cause::Upgrade => "upgrade",
-            Cause::Pause => "pause",
-            Cause::Cut => "cut",
-            Cause::Machine => "machine",
-            Cause::Common => "common",
-        }
-    }
-
-    /// How often it comes in a year by default: to each member, or, of upgrades and common causes, to the cluster.
-    #[must_use]
-    pub fn usual(self) -> f64 {
-        match self {
-            Cause::Crash => 6.0,
-            Cause::Upgrade => 12.0,
-            Cause::Pause => 24.0,
-            Cause::Cut => 4.0,
-            Cause::Machine => 0.5,
-            Cause::Common => 0.1,
-        }
-    }
-
-    /// How long it lasts, at least and at most.
-    #[must_use]
-    pub fn lasts(self) -> (Duration, Duration) {
-        let s = Duration::from_secs;
-        match self {
-            Cause::Crash | Cause::Upgrade => (s(2), s(20)),
-            Cause::Pause => (Duration::from_millis(200), s(5)),
-            Cause::Cut => (s(5), s(1800)),
-            Cause::Machine => (s(1800), s(8 * 3600)),
-            Cause::Common => (s(120), s(3600)),
-        }
-    }
-}
-
-/// How often each cause comes in a year.
-pub type Rates = BTreeMap<Cause, f64>;
-
-/// The usual rates.
-#[must_use]
-pub fn usual() -> Rates {
-    Cause::ALL.into_iter().map(|cause| (cause, cause.usual())).collect()
-}
+/// A state is steady when it has lasted for the longest election timeout.
+const STEADY: Duration = Duration::from_secs(2);
+/// A simulated cluster that is not steady this long after a fault began or ended has violated liveness.
+const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
 /// One year.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct LongRunResult {
     /// Seconds without an answer, by cause.
     pub down: BTreeMap<Cause, f64>,
+    /// How many of those seconds were not simulated, because no majority was up and connected.
+    pub down_skipped: f64,
+    /// How many seconds of the year were simulated.
+    pub simulated: f64,
     /// How many causes there were, by kind.
     pub causes: BTreeMap<Cause, u32>,
     /// Outages in seconds, each.
@@ -137,93 +79,137 @@ pub fn success(years: &[LongRunResult], seed: u64) -> Share {
     Share::bootstrap(&shares, seed)
 }
 
-/// Something changes: when in the year, why, for whom, and whether it begins or ends.
-#[derive(Clone, Copy, Debug)]
-struct Change {
-    at: f64,
+/// When clients were answered.
+struct Answers {
+    /// The last answer of each member.
+    last: Vec<Time>,
+    /// The end of the last outage.
+    recovered: Time,
+}
+
+impl Answers {
+    fn latest(&self) -> Time {
+        self.last.iter().copied().max().unwrap_or(Time::ZERO)
+    }
+
+    /// Notes an answer of a member; returns the start of the outage that it ends, if any.
+    fn note(&mut self, member: usize, at: Time) -> Option<Time> {
+        let before = self.latest();
+        self.last[member] = at;
+        (at.since(before) > LIMIT).then(|| {
+            self.recovered = at;
+            before
+        })
+    }
+
+    /// Whether the cluster has done what its faults allow for long enough since they `changed`.
+    fn is_steady(&self, quorum: Option<&[NodeId]>, changed: Time, now: Time) -> bool {
+        let Some(members) = quorum else { return now.since(changed.max(self.latest())) >= STEADY };
+        let answers = |id: &NodeId| now.since(self.last[id.0 as usize - 1]) <= LIMIT;
+        now.since(changed.max(self.recovered)) >= STEADY && members.iter().all(answers)
+    }
+}
+
+/// A year in progress.
+struct Year<F: Family> {
+    world: World<F>,
+    nodes: u64,
+    faults: ActiveFaults,
+    agenda: Agenda,
+    rng: Rng,
+    values: u64,
+    answers: Answers,
+    /// The cause of the present or the next outage.
     cause: Cause,
-    member: NodeId,
-    edge: Edge,
+    /// The seconds of the present outage that were skipped.
+    skipped: f64,
+    result: LongRunResult,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Edge {
-    Begins(Duration),
-    Ends,
-}
-
-/// What a year brings, in order.
-fn calendar(nodes: u64, rates: &Rates, rng: &mut Rng) -> Vec<Change> {
-    let mut changes = Vec::new();
-    for (cause, rate) in rates {
-        let whole = matches!(cause, Cause::Upgrade | Cause::Common);
-        for member in if whole { vec![NodeId(1)] } else { lab::everybody(nodes) } {
-            let mut at = 0.0;
-            loop {
-                // The time to the next of many independent events.
-                at += -(1.0 - rng.unit()).ln() / rate.max(1e-9) * YEAR.as_secs_f64();
-                if at >= YEAR.as_secs_f64() {
-                    break;
+impl<F: Family> Year<F> {
+    /// Runs the clients until `end`; returns the start and the end of each outage that ended in that time.
+    fn run_clients(&mut self, end: Time) -> Vec<(Time, Time)> {
+        let mut outages = Vec::new();
+        loop {
+            let due = self.agenda.next(&mut self.world, end, |client, record| {
+                if is_answered(record) {
+                    let since = self.answers.note(client, record.completed);
+                    outages.extend(since.map(|since| (since, record.completed)));
                 }
-                let victims = match cause {
-                    Cause::Upgrade => lab::everybody(nodes),
-                    _ => vec![member],
-                };
-                for (nth, member) in victims.into_iter().enumerate() {
-                    let (least, most) = cause.lasts();
-                    let lasts = rng.span(least, most);
-                    let at = at + 60.0 * nth as f64;
-                    changes.push(Change { at, cause: *cause, member, edge: Edge::Begins(lasts) });
-                    changes.push(Change {
-                        at: at + lasts.as_secs_f64(),
-                        cause: *cause,
-                        member,
-                        edge: Edge::Ends,
-                    });
-                }
+                Some(record.completed + self.rng.span(Duration::from_millis(30), Duration::from_millis(70)))
+            });
+            let Some(client) = due else { return outages };
+            self.values += 1;
+            let ask = Ask::Put { key: 0, value: self.values, lease: 0 };
+            if !self.world.visit(client, NodeId(client as u64 + 1), ask, ReadLevel::Linearizable) {
+                self.agenda.add(self.world.now() + Duration::from_millis(10), client);
             }
         }
     }
-    changes.sort_by(|one, other| one.at.total_cmp(&other.at));
-    changes
-}
 
-/// Clients that ask all the time.
-const CLIENTS: usize = 4;
+    fn is_down(&self) -> bool {
+        self.world.now().since(self.answers.latest()) > LIMIT
+    }
 
-struct Watch {
-    agenda: Agenda,
-    rng: Rng,
-    nodes: u64,
-    values: u64,
-    /// The last answer that anybody had.
-    answered: Time,
-}
+    fn count_outage(&mut self, simulated: Duration) {
+        let lasted = simulated.as_secs_f64() + std::mem::take(&mut self.skipped);
+        *self.result.down.entry(self.cause).or_default() += lasted;
+        self.result.outages.push(lasted);
+    }
 
-impl Watch {
-    /// Clients ask until `end`; the spells without an answer that ended in that time, with their beginnings.
-    fn over<F: Family>(&mut self, world: &mut World<F>, end: Time) -> Vec<(Time, Duration)> {
-        let mut spells = Vec::new();
-        loop {
-            let (answered, rng) = (&mut self.answered, &mut self.rng);
-            let due = self.agenda.next(world, end, |_, record| {
-                if is_answered(record) {
-                    let spell = record.completed.since(*answered);
-                    if spell > LIMIT {
-                        spells.push((*answered, spell));
-                    }
-                    *answered = record.completed.max(*answered);
+    /// Applies a change, and lives through the `gap` until the next one. An error is a violated property.
+    fn live_through(&mut self, change: &Change, gap: Duration) -> Result<(), String> {
+        let (began, elected) = (self.world.now(), self.world.elected());
+        let term = elected.map_or(0, |(.., term)| term);
+        let lost_leader = self.world.leader().filter(|leader| {
+            change.edge != Edge::Ends && change.cause != Cause::Common && change.member == *leader
+        });
+        let had_quorum = self.faults.quorum().is_some();
+        self.faults.apply(&mut self.world, change);
+        let quorum = self.faults.quorum();
+        if !self.is_down() || had_quorum && quorum.is_none() {
+            self.cause = change.cause;
+        }
+        let (end, mut noticed) = (began + gap, None);
+        while self.world.now() < end {
+            let now = self.world.now();
+            if !self.faults.has_pause() && self.answers.is_steady(quorum.as_deref(), began, now) {
+                break;
+            }
+            if now.since(began) > RECOVERY_MAX {
+                let what = if quorum.is_some() {
+                    "a majority is up and connected, but not all of its members answer"
+                } else {
+                    "members answer without a majority"
+                };
+                return Err(format!("{RECOVERY_MAX:?} after second {:.0} of the year, {what}", change.at));
+            }
+            for (since, until) in self.run_clients((now + Duration::from_millis(5)).min(end)) {
+                self.count_outage(until.since(since));
+                if let Some(noticed) = noticed
+                    && since <= began + LIMIT
+                    && let Some((at, ..)) = self.world.elected().filter(|now| Some(*now) != elected)
+                {
+                    let seconds = |at: Time| at.since(began).as_secs_f64();
+                    self.result.takeovers.push([noticed, at, until].map(seconds));
                 }
-                Some(record.completed + rng.span(Duration::from_millis(30), Duration::from_millis(70)))
-            });
-            let Some(client) = due else { return spells };
-            self.values += 1;
-            let ask = Ask::Put { key: 0, value: self.values, lease: 0 };
-            let at = NodeId(1 + self.rng.below(self.nodes));
-            if !world.visit(client, at, ask, ReadLevel::Linearizable) {
-                self.agenda.add(world.now() + Duration::from_millis(2), client);
+            }
+            if let Some(violation) = self.world.violation() {
+                return Err(violation.to_string());
+            }
+            if noticed.is_none()
+                && lost_leader.is_some_and(|leader| is_noticed(&self.world, self.nodes, leader, term))
+            {
+                noticed = Some(self.world.now());
             }
         }
+        self.result.simulated += self.world.now().since(began).as_secs_f64();
+        if quorum.is_none() {
+            let skipped = end.since(self.world.now()).as_secs_f64();
+            self.skipped += skipped;
+            self.result.down_skipped += skipped;
+        }
+        Ok(())
     }
 }
 
@@ -237,85 +223,46 @@ pub fn live<F: Family>(seed: u64, nodes: u64, rates: &Rates) -> Result<LongRunRe
         nodes,
         &[("election_timeout", "1s"), ("election_jitter", "1s"), ("heartbeat", "100ms")],
     )?;
-    // A client tries another member when one is silent.
     plan.patience = Duration::from_millis(400);
-    // So long it takes at most until a new leader answers; and so long, to see that nothing has changed.
-    let (settled, calm) = (plan.answer * 2, Duration::from_millis(1500));
+    // Without snapshots each restart would replay the whole year.
+    plan.snapshot_every = 1000;
     let mut world = World::<F>::new(seed, plan, Default::default());
     world.hush();
-    world.run_for(settled * 2);
+    world.run_for(STEADY * 4);
     let mut rng = Rng::new(seed ^ 0x91_9e5);
     let changes = calendar(nodes, rates, &mut rng);
-    let mut watch = Watch { agenda: Agenda::default(), rng, nodes, values: 0, answered: world.now() };
-    for _ in 0..CLIENTS {
-        let client = world.invite();
-        watch.agenda.add(world.now(), client);
+    let (mut agenda, start) = (Agenda::default(), world.now());
+    for _ in 0..nodes {
+        agenda.add(start, world.invite());
     }
-    let now = world.now();
-    watch.over(&mut world, now + Duration::from_secs(1));
-    let mut lived = LongRunResult::default();
-    // A spell that is longer than what is run of it, and why it began.
-    let mut open: Option<(Cause, f64)> = None;
-    let mut held = BTreeMap::new();
+    let mut year = Year {
+        world,
+        nodes,
+        faults: ActiveFaults::none(nodes),
+        agenda,
+        rng,
+        values: 0,
+        answers: Answers { last: vec![start; nodes as usize], recovered: start },
+        cause: Cause::Common,
+        skipped: 0.0,
+        result: LongRunResult::default(),
+    };
+    // The year begins with a cluster at work.
+    year.run_clients(start + STEADY);
     for (place, change) in changes.iter().enumerate() {
-        if change.at > YEAR.as_secs_f64() || world.violation().is_some() {
+        if change.edge != Edge::Ends {
+            *year.result.causes.entry(change.cause).or_default() += 1;
+        }
+        let next = changes.get(place + 1).map_or(YEAR.as_secs_f64(), |next| next.at);
+        if let Err(violation) = year.live_through(change, Duration::from_secs_f64(next - change.at)) {
+            year.result.violation = Some(violation);
             break;
         }
-        if let Edge::Begins(_) = change.edge {
-            *lived.causes.entry(change.cause).or_default() += 1;
-        }
-        let leader = world.leader();
-        let before = world.elected();
-        let term = before.map_or(0, |(.., term)| term);
-        let began = world.now();
-        apply(&mut world, change, nodes, &mut held);
-        let next = changes.get(place + 1).map_or(YEAR.as_secs_f64(), |next| next.at.min(YEAR.as_secs_f64()));
-        let gap = Duration::from_secs_f64((next - change.at).max(0.0));
-        let matters = leader.is_none_or(|leader| change.cause == Cause::Common || change.member == leader);
-        let ran = gap.min(if matters || change.cause == Cause::Cut { settled } else { calm });
-        let end = began + ran;
-        let (mut noticed, mut spells) = (None, Vec::new());
-        if let (Edge::Begins(_), Some(leader)) = (change.edge, leader)
-            && is_hit(change, leader)
-        {
-            while noticed.is_none() && world.now() < end && world.violation().is_none() {
-                let soon = (world.now() + Duration::from_millis(5)).min(end);
-                spells.extend(watch.over(&mut world, soon));
-                noticed = is_noticed(&world, nodes, leader, term).then(|| world.now());
-            }
-        }
-        spells.extend(watch.over(&mut world, end));
-        for (since, spell) in spells {
-            let (cause, hidden) = open.take().unwrap_or((change.cause, 0.0));
-            let lasted = spell.as_secs_f64() + hidden;
-            *lived.down.entry(cause).or_default() += lasted;
-            lived.outages.push(lasted);
-            if let Some(noticed) = noticed
-                && since <= began + LIMIT
-                && let Some((elected, ..)) = world.elected().filter(|now| Some(*now) != before)
-            {
-                let seconds = |at: Time| at.since(began).as_secs_f64();
-                lived.takeovers.push([seconds(noticed), seconds(elected), seconds(since + spell)]);
-            }
-        }
-        // As it is now, it stays until the next change.
-        let rest = (gap - ran).as_secs_f64();
-        if rest > 0.0 && world.now().since(watch.answered) > PATIENCE {
-            let (_, hidden) = open.get_or_insert((change.cause, 0.0));
-            *hidden += rest;
-        }
     }
-    if let Some((cause, hidden)) = open {
-        // The year ends before it does.
-        *lived.down.entry(cause).or_default() += hidden;
-        lived.outages.push(hidden);
+    if year.is_down() {
+        year.count_outage(year.world.now().since(year.answers.latest()));
     }
-    lived.violation = world.violation().map(ToString::to_string);
-    Ok(lived)
-}
-
-fn is_hit(change: &Change, leader: NodeId) -> bool {
-    change.cause != Cause::Common && change.member == leader
+    Ok(year.result)
 }
 
 /// Whether another member than the one that led reacts to its silence: it campaigns, or the term has changed.
@@ -326,37 +273,27 @@ fn is_noticed<F: Family>(world: &World<F>, nodes: u64, leader: NodeId, term: u64
         .any(|(role, now)| now > term || matches!(role, Role::Candidate | Role::PreCandidate))
 }
 
-/// For how many reasons each member is down.
-type Held = BTreeMap<NodeId, u32>;
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn apply<F: Family>(world: &mut World<F>, change: &Change, nodes: u64, held: &mut Held) {
-    let member = change.member;
-    let others = || lab::everybody(nodes).into_iter().filter(move |id| *id != member);
-    match (change.cause, change.edge) {
-        (Cause::Pause, Edge::Begins(lasts)) => world.stand_still(member, lasts),
-        (Cause::Pause, Edge::Ends) => {}
-        (Cause::Cut, Edge::Begins(_)) => others().for_each(|other| world.part(member, other)),
-        (Cause::Cut, Edge::Ends) => others().for_each(|other| {
-            world.mend_one_way(member, other);
-            world.mend_one_way(other, member);
-        }),
-        (cause, edge) => {
-            let hit = if cause == Cause::Common { lab::everybody(nodes) } else { vec![member] };
-            for id in hit {
-                let reasons = held.entry(id).or_default();
-                match edge {
-                    Edge::Begins(_) => {
-                        *reasons += 1;
-                        world.take_down(id);
-                    }
-                    Edge::Ends => {
-                        *reasons -= 1;
-                        if *reasons == 0 {
-                            world.bring_up(id);
-                        }
-                    }
-                }
-            }
+    /// Time is skipped only when the answers match the faults: silence of a majority is never steady, however long it lasts.
+    #[test]
+    fn only_a_steady_state_is_skipped() {
+        let at = |ms| Time::ZERO + Duration::from_millis(ms);
+        let majority = Some(&[NodeId(1), NodeId(2)][..]);
+        let mut answers = Answers { last: vec![at(0); 3], recovered: at(0) };
+        assert!(!answers.is_steady(majority, at(0), at(30_000)));
+        assert!(answers.is_steady(None, at(0), at(30_000)));
+        assert_eq!(answers.note(0, at(30_000)), Some(at(0)));
+        assert_eq!(answers.note(1, at(30_000)), None);
+        assert!(!answers.is_steady(majority, at(0), at(30_000)), "it has only just recovered");
+        for ms in (30_050..=33_000).step_by(50) {
+            assert_eq!(answers.note(0, at(ms)), None);
         }
+        assert!(!answers.is_steady(majority, at(0), at(33_000)), "the second member is silent");
+        answers.note(1, at(33_000));
+        assert!(answers.is_steady(majority, at(0), at(33_000)));
+        assert!(!answers.is_steady(None, at(0), at(33_000)));
     }
 }

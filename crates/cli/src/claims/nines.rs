@@ -10,8 +10,9 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 use synod_check::formats;
+use synod_claims::nines::faults::{self, Cause, Rates};
 use synod_claims::nines::recorded::Account;
-use synod_claims::nines::year::{self, Cause, LongRunResult, Rates};
+use synod_claims::nines::year::{self, LongRunResult};
 use synod_claims::nines::{self, Cluster, Share, YEAR};
 
 use super::flags::Common;
@@ -54,7 +55,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
 }
 
 fn rates(options: &Options) -> anyhow::Result<Rates> {
-    let mut rates = year::usual();
+    let mut rates = faults::usual();
     for word in &options.rates {
         let parsed = word.split_once('=').and_then(|(name, times)| {
             let cause = Cause::ALL.into_iter().find(|cause| cause.name() == name)?;
@@ -84,14 +85,17 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
     }
     progress::step(lived.len(), count as usize, "years");
     let (up, success) = (year::up(&lived, seed), year::success(&lived, seed));
-    let violation = lived.iter().find_map(|year| year.violation.clone());
+    let violation = lived.iter().zip(seed..).find_map(|(year, seed)| Some((seed, year.violation.as_ref()?)));
+    let mean =
+        |seconds: fn(&LongRunResult) -> f64| span(lived.iter().map(seconds).sum::<f64>() / count as f64);
     let verdict = match violation {
-        Some(violation) => Err(format!("the cluster broke a promise: {violation}")),
+        Some((seed, violation)) => Err(format!("seed {seed}: {violation}")),
         None => Ok(format!(
-            "{members} simulated members had {:.2} nines ({} a year without an answer), and {:.2} of requests that wait a second.",
+            "with the assumed faults, {members} simulated members had {:.2} nines: {} a year without an answer. Of that time, {} was simulated, and {} was skipped while no majority was up.",
             nines::count(up.value),
-            span((1.0 - up.value) * YEAR.as_secs_f64()),
-            nines::count(success.value)
+            mean(LongRunResult::seconds_down),
+            mean(|year| year.seconds_down() - year.down_skipped),
+            mean(|year| year.down_skipped),
         )),
     };
     let mut command = format!("synod nines --members {members} --years {count} --seed {seed}");
@@ -100,12 +104,22 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
     });
     Ok(Sheet {
         title: "Nines".to_owned(),
-        claim: "Several members that agree are down for less time than one of them, and how much less follows from their number, their quorum, and what they have in common.".to_owned(),
+        claim: "A cluster answers whenever a majority of its members is up and connected, except during elections. Its downtime depends on its size, and on the failures that its members have in common.".to_owned(),
         verdict,
         tables: vec![calendar(), from_members(), measured(&lived, up, success), causes(&lived, &rates), takeovers(&lived)],
-        notes: vec![format!(
-            "Down: nobody was answered for 100 ms although four clients asked. Intervals hold the mean in 95 of 100 cases. Election timeout 1 to 2 s. The rates are assumptions: `--rate CAUSE=TIMES`."
-        )],
+        notes: vec![
+            "Each member has one client that writes all the time. Down: none of them was answered for 100 ms. The share of requests is computed from these outages, \
+             for a client that finds a working member. The election timeout is 1 to 2 s."
+                .to_owned(),
+            format!(
+                "Of each year, {} were simulated on average: from each change until every member of a majority answers steadily, or no majority is left. \
+                 The time until the next change is skipped, and counted as up or down accordingly.",
+                mean(|year| year.simulated)
+            ),
+            "The rates are assumptions: `--rate CAUSE=TIMES`. The interval comes from resampling the simulated years, so it misses faults too rare to have occurred in them: \
+             raise `--years` for those."
+                .to_owned(),
+        ],
         picture: picture(members, up),
         command,
         data: json!({ "nines": nines::nines(), "up": up, "success": success, "years": lived }),
@@ -180,7 +194,10 @@ fn measured(lived: &[LongRunResult], up: Share, success: Share) -> Table {
 }
 
 fn causes(lived: &[LongRunResult], rates: &Rates) -> Table {
-    let mut table = Table::new("Down-time by cause", &["cause", "assumed a year", "lasts", "down a year"]);
+    let mut table = Table::new(
+        "Down-time by cause",
+        &["cause", "assumed a year", "lasts", "faults in all years", "down a year"],
+    );
     let mut down: BTreeMap<Cause, f64> = BTreeMap::new();
     for (cause, seconds) in lived.iter().flat_map(|year| &year.down) {
         *down.entry(*cause).or_default() += seconds / lived.len() as f64;
@@ -192,6 +209,7 @@ fn causes(lived: &[LongRunResult], rates: &Rates) -> Table {
             cause.name().to_owned(),
             format!("{rate}{of}"),
             format!("{} to {}", span(least.as_secs_f64()), span(most.as_secs_f64())),
+            lived.iter().filter_map(|year| year.causes.get(cause)).sum::<u32>().to_string(),
             span(down.get(cause).copied().unwrap_or(0.0)),
         ]);
     }
