@@ -11,7 +11,7 @@ use synod_check::ladder;
 use synod_check::verdict::{Level, Report};
 use synod_core::{Described as _, NodeId, Rng, Time};
 use synod_sim::client::{Ended, Record};
-use synod_sim::machine::{Answer, Ask, SCRAP_KEYS, Said};
+use synod_sim::machine::{Answer, Said};
 use synod_sim::world::PlanOf;
 
 pub use synod_sim::family::Family;
@@ -206,18 +206,10 @@ impl Agenda {
     }
 }
 
-/// Keys whose writes say only that they were acknowledged: each is written once, and read when all is over.
-pub const RECEIPTS: u64 = SCRAP_KEYS + 1000;
-
-/// What the checker makes of the operations on ordinary keys.
+/// What the checker makes of these operations, with a register for each key.
 #[must_use]
 pub fn judge(name: &str, records: &[Record]) -> Report {
-    let ordinary: Vec<Record> = records
-        .iter()
-        .copied()
-        .filter(|record| !matches!(record.ask, Ask::Get { key } | Ask::Put { key, .. } if key >= SCRAP_KEYS))
-        .collect();
-    let history = synod_sim::oracle::history::build(name, &ordinary, &[], ModelKind::Register);
+    let history = synod_sim::oracle::history::build(name, records, &[], ModelKind::Register);
     ladder::check(&history, &Budget { steps_max: 3_000_000, ..Budget::default() })
 }
 
@@ -245,13 +237,14 @@ pub fn decided(report: &Report, level: Level) -> Option<bool> {
 }
 
 fn in_fact(report: &Report) -> String {
-    match report.strongest() {
-        Some(Level::Linearizable) => "linearizable".to_owned(),
-        Some(Level::Sequential) => "sequential".to_owned(),
-        Some(Level::CausalConvergence | Level::CausalMemory | Level::Causal) => "causal".to_owned(),
-        Some(level) => level.title().to_owned(),
-        None => "none".to_owned(),
-    }
+    let (name, stronger) = match report.strongest() {
+        Some(Level::Linearizable) => return "linearizable".to_owned(),
+        Some(Level::Sequential) => ("sequential", Level::Linearizable),
+        Some(Level::CausalConvergence | Level::CausalMemory | Level::Causal) => ("causal", Level::Sequential),
+        Some(level) => (level.title(), Level::Causal),
+        None => ("none", Level::Causal),
+    };
+    if decided(report, stronger).is_some() { name.to_owned() } else { format!("{name} or stronger") }
 }
 
 /// Why a level does not hold, in a sentence; none when it holds or cannot be judged.

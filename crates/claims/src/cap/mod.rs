@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 use synod_core::{NodeId, Rng, Time};
 use synod_sim::client::Record;
-use synod_sim::machine::Ask;
+use synod_sim::machine::{Ask, SCRAP_KEYS};
 
 use crate::lab::{
     self, Agenda, Consistency, Family, Reading, RunOptionsError, World, is_answered, quantile, took,
@@ -141,6 +141,12 @@ pub struct Receipts {
 }
 
 impl Row {
+    /// Whether it was neither available nor linearizable.
+    #[must_use]
+    pub fn gives_up_both(&self) -> bool {
+        self.weakened == Weakened::Availability && self.consistency.linearizable == Some(false)
+    }
+
     /// Whether the claim stands, and the protocol kept its own promises.
     #[must_use]
     pub fn holds(&self) -> bool {
@@ -178,6 +184,8 @@ pub enum Networks {
 const CLIENTS: usize = 2;
 /// Ordinary keys.
 const KEYS: u64 = 12;
+/// The first of the keys that are written once, and read when all is over.
+const RECEIPTS: u64 = SCRAP_KEYS + 1000;
 /// The run is told in so many slices.
 pub const SLICES: usize = 80;
 /// In answer times: calm, apart, healed.
@@ -256,7 +264,7 @@ pub fn run<F: Family>(trial: &Trial<'_>) -> Result<Row, RunOptionsError> {
         let ask = match it.number % 4 {
             0 => {
                 receipts += 1;
-                Ask::Put { key: lab::RECEIPTS + receipts, value: values, lease: 0 }
+                Ask::Put { key: RECEIPTS + receipts, value: values, lease: 0 }
             }
             1 => Ask::Put { key: rng.below(KEYS), value: values, lease: 0 },
             _ => Ask::Get { key: rng.below(KEYS) },
@@ -268,8 +276,8 @@ pub fn run<F: Family>(trial: &Trial<'_>) -> Result<Row, RunOptionsError> {
             agenda.add(world.now() + think(&mut rng), client);
         }
     }
-    let records = world.records().to_vec();
-    let receipts = look_for_receipts(&mut world, &records, trial.nodes, unit);
+    let at_end = world.records().to_vec();
+    let receipts = look_for_receipts(&mut world, trial.nodes, unit);
     let played = Played {
         name: trial.name.to_owned(),
         reading: trial.reading,
@@ -278,8 +286,8 @@ pub fn run<F: Family>(trial: &Trial<'_>) -> Result<Row, RunOptionsError> {
             sides.iter().map(|(_, side)| *side).collect(),
             clients.iter().map(|client| client.side).collect(),
         ),
-        asked: asked.iter().map(|(client, place)| (*client, records[*place])).collect(),
-        records,
+        asked: asked.iter().map(|(client, place)| (*client, at_end[*place])).collect(),
+        records: world.records().to_vec(),
         patience,
         times: [start, cut, heal, end],
         receipts,
@@ -297,7 +305,7 @@ pub(crate) struct Played {
     pub(crate) sides: (Vec<Side>, Vec<Side>),
     /// What clients asked, with their places, in the order of each.
     pub(crate) asked: Vec<(usize, Record)>,
-    /// Everything that the checker is to judge.
+    /// Everything that the checker is to judge, including the final reads.
     pub(crate) records: Vec<Record>,
     pub(crate) patience: Duration,
     /// When it began, fell apart, was healed and was over.
@@ -404,31 +412,27 @@ fn slices<'a>(records: impl Iterator<Item = &'a Record>, start: Time, end: Time)
     slices
 }
 
-/// Looks for every acknowledged write that has a key of its own, once all is quiet.
-fn look_for_receipts<F: Family>(
-    world: &mut World<F>,
-    records: &[Record],
-    nodes: u64,
-    unit: Duration,
-) -> Receipts {
+/// Reads every acknowledged write that has a key of its own, once all is quiet. These reads are local, because a member that
+/// knows of a loss refuses linearizable ones.
+fn look_for_receipts<F: Family>(world: &mut World<F>, nodes: u64, unit: Duration) -> Receipts {
     world.run_for(unit * 8);
-    let receipts =
-        records.iter().filter(|record| is_answered(record)).filter_map(|record| match record.ask {
-            Ask::Put { key, .. } if key >= lab::RECEIPTS => Some(key),
-            _ => None,
-        });
-    let receipts: Vec<u64> = receipts.collect();
+    // Late replies to the other clients must not be taken for the reader's.
+    while world.listen(world.now()).is_some() {}
+    let acknowledged = world.records().iter().filter(|record| is_answered(record));
+    let receipts = acknowledged.filter_map(|record| match record.ask {
+        Ask::Put { key, .. } if key >= RECEIPTS => Some(key),
+        _ => None,
+    });
+    // Newest first: a reader that has seen a client's later writes must see its earlier ones at the weaker levels, too.
+    let receipts: Vec<u64> = receipts.rev().collect();
     let reader = world.invite();
-    let mut lost = 0;
-    for key in &receipts {
-        let mut is_there = false;
-        for id in lab::everybody(nodes) {
-            let asked = world.visit(reader, id, Ask::Get { key: *key }, lab::ReadLevel::Local);
-            let end = world.now() + unit;
-            is_there |= asked && world.listen(end).is_some_and(|(_, record)| holds_something(&record));
-        }
-        lost += usize::from(!is_there);
-    }
+    let mut is_there = |key: u64| {
+        lab::everybody(nodes).into_iter().any(|id| {
+            world.visit(reader, id, Ask::Get { key }, lab::ReadLevel::Local)
+                && world.listen(world.now() + unit).is_some_and(|(_, record)| holds_something(&record))
+        })
+    };
+    let lost = receipts.iter().filter(|key| !is_there(**key)).count();
     Receipts { acknowledged: receipts.len(), lost }
 }
 

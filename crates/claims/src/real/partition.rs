@@ -63,6 +63,7 @@ pub fn run(program: &Program, reading: Reading, seed: u64) -> Result<Row> {
     records.sort_by_key(|record| record.invoked);
     let last = rest(&mut members, MEMBERS as u64, seed, end)?;
     let receipts = receipts(&records, heal, &last);
+    records.extend(last);
     Ok(Played {
         name: program.name.clone(),
         reading,

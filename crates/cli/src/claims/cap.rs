@@ -147,10 +147,11 @@ fn real(options: &Options) -> anyhow::Result<Sheet> {
 fn tell(options: &Options, rows: &[Row]) -> Sheet {
     let broken: Vec<String> = rows.iter().filter(|row| !row.holds()).map(complaint).collect();
     let count = |what: Weakened| rows.iter().filter(|row| row.weakened == what).count();
+    let both = rows.iter().filter(|row| row.gives_up_both()).count();
     let found = format!(
-        "of {} rows, {} give up availability, {} consistency, and none keeps both while the network is apart.",
+        "of {} rows, {} give up availability, {} consistency and {both} both; none keeps both while the network is apart.",
         rows.len(),
-        count(Weakened::Availability),
+        count(Weakened::Availability) - both,
         count(Weakened::Consistency)
     );
     let mut table = Table::new(
@@ -184,11 +185,16 @@ fn tell(options: &Options, rows: &[Row]) -> Sheet {
             row.healed_ms.map_or("not in time".to_owned(), time),
             row.consistency.in_fact.clone(),
             format!("{} of {}", row.receipts.lost, row.receipts.acknowledged),
-            gives_up(row.weakened).to_owned(),
+            gives_up(row).to_owned(),
         ]);
     }
     let members = if options.real { 5 } else { options.members };
     let kind = if options.real { "real" } else { "simulated" };
+    let lost = if options.real {
+        "writes acknowledged before the healing that are newer than their key's final value; later writes of the key hide a loss"
+    } else {
+        "acknowledged writes, each of its own key, that no member has in the end"
+    };
     let sizes = [members / 2 + 1, members - members / 2 - 2, 1];
     let mut command = "synod cap".to_owned();
     if let Some(protocol) = &options.protocol {
@@ -212,7 +218,8 @@ fn tell(options: &Options, rows: &[Row]) -> Sheet {
         tables: vec![table],
         notes: vec![format!(
             "{members} {kind} members fall into {}, {} (with the leader) and {}, then heal. Cells: the share of reads and of writes that were answered while apart. \
-             \"In fact\" is the checker's verdict; \"lost\" are acknowledged writes that no member has in the end. PBFT needs more than two thirds.",
+             The median is that of the fastest side. \"In fact\" is the checker's verdict on the whole run, including final local reads once the healed cluster is quiet. \
+             \"Lost\" are {lost}. PBFT needs more than two thirds.",
             sizes[0], sizes[1], sizes[2]
         )],
         picture: picture(rows),
@@ -229,8 +236,9 @@ fn complaint(row: &Row) -> String {
     format!("{} with {} reads: {what}", row.protocol, row.reading.name())
 }
 
-fn gives_up(what: Weakened) -> &'static str {
-    match what {
+fn gives_up(row: &Row) -> &'static str {
+    match row.weakened {
+        Weakened::Availability if row.gives_up_both() => "both",
         Weakened::Availability => "availability",
         Weakened::Consistency => "consistency",
         Weakened::Partition => "nothing: no partition",
@@ -256,7 +264,7 @@ fn picture(rows: &[Row]) -> String {
             "<div class=\"card\"><h2>{}</h2><p>{} reads; gives up {}</p><svg viewBox=\"0 0 300 92\" role=\"img\" aria-label=\"{}\">",
             escape(&row.protocol),
             row.reading.name(),
-            gives_up(row.weakened),
+            gives_up(row),
             escape(&spoken(row))
         );
         let (left, width) = (58.0, 240.0);

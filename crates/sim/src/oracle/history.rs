@@ -4,6 +4,8 @@
 //! checker then verifies linearizability by revisions, the nine watch guarantees and the timing of leases.
 //! Without one, every key is a register.
 
+use std::collections::BTreeSet;
+
 use synod_check::budget::Budget;
 use synod_check::builder::Builder;
 use synod_check::etcd::{
@@ -50,7 +52,11 @@ pub enum Judged {
 /// Converts the records of clients and watchers to a history.
 #[must_use]
 pub fn build(name: &str, records: &[Record], heard: &[WatchRecord], model: ModelKind) -> History {
-    let mut writer = Writer { builder: Builder::new(name, "synod-sim", model) };
+    let read = records.iter().filter_map(|record| match record.ask {
+        Ask::Get { key } if key >= SCRAP_KEYS => Some(key),
+        _ => None,
+    });
+    let mut writer = Writer { builder: Builder::new(name, "synod-sim", model), scrap_read: read.collect() };
     for (id, record) in records.iter().enumerate() {
         let told = if model == ModelKind::Etcd {
             Vec::from_iter(writer.etcd(record))
@@ -78,6 +84,8 @@ pub fn build(name: &str, records: &[Record], heard: &[WatchRecord], model: Model
 
 struct Writer {
     builder: Builder,
+    /// The scrap keys that an experiment reads.
+    scrap_read: BTreeSet<u64>,
 }
 
 impl Writer {
@@ -98,7 +106,11 @@ impl Writer {
         match record.ask {
             Ask::Get { key } => vec![self.register(record, key, Call::Read)],
             // These keys are never read, so there is nothing to check.
-            Ask::Put { key, .. } | Ask::Delete { key } if key >= SCRAP_KEYS => Vec::new(),
+            Ask::Put { key, .. } | Ask::Delete { key }
+                if key >= SCRAP_KEYS && !self.scrap_read.contains(&key) =>
+            {
+                Vec::new()
+            }
             Ask::Put { key, value, .. } => {
                 let call = Call::Write(self.value(value));
                 vec![self.register(record, key, call)]
