@@ -6,7 +6,7 @@ mod families;
 use std::time::Duration;
 
 use families::{PaxosFamily, RaftFamily};
-use synod_claims::tickets::{self, Show, Sold, Way, Weather};
+use synod_claims::tickets::{self, ResaleCause, Show, Sold, Way, Weather};
 
 fn sell(way: Way, seed: u64) -> Sold {
     let show =
@@ -42,4 +42,27 @@ fn wrong_ways_oversell() {
         let sold = found.unwrap_or_else(|| panic!("{} sold no seat twice", way.name()));
         assert!(sold.twice.len() > 1 && sold.twice.iter().all(|sale| sale.seat == sold.twice[0].seat));
     }
+}
+
+/// The cause of each resale agrees with its times, and only the weak read is ever stale.
+#[test]
+fn resales_have_their_cause() {
+    let mut weak = Vec::new();
+    for (way, seed) in
+        [Way::HoursAlone, Way::WeakRead].into_iter().flat_map(|way| (0..30).map(move |seed| (way, seed)))
+    {
+        let sold = sell(way, seed);
+        let Some((first, later)) = sold.twice.split_first() else { continue };
+        assert_eq!(first.cause, None);
+        for sale in later {
+            let cause = sale.cause.expect("a resale has a cause");
+            if way == Way::WeakRead {
+                weak.push(cause);
+            } else {
+                assert_ne!(cause, ResaleCause::StaleRead, "seed {seed}: a linearizable read");
+            }
+            assert!(cause == ResaleCause::Race || sale.looked_ms > first.told_ms, "seed {seed}: {sale:?}");
+        }
+    }
+    assert!(weak.contains(&ResaleCause::Race) && weak.contains(&ResaleCause::StaleRead), "{weak:?}");
 }

@@ -16,6 +16,7 @@ mod keys;
 mod seller;
 mod way;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -26,8 +27,8 @@ use synod_sim::machine::Ask;
 use crate::lab::{self, Agenda, Family, FaultKind, FaultSet, ReadLevel, RunOptionsError, World};
 pub use keys::SEATS_MAX;
 use keys::{LOCK_KEY, SEATS_KEY, pack};
-pub use seller::Sale;
 use seller::{Next, Seller};
+pub use seller::{ResaleCause, Sale};
 pub use way::Way;
 
 /// A box office.
@@ -69,7 +70,7 @@ pub struct Sold {
     pub customers: u64,
     /// Customers whose seat another one has, too.
     pub oversold: u64,
-    /// Of the first seat that was sold more than once, all sales.
+    /// Of the first seat that was sold more than once, all sales in the order of their acknowledgements.
     pub twice: Vec<Sale>,
     /// How long the box office was open, in seconds.
     pub seconds: f64,
@@ -186,18 +187,24 @@ fn open<F: Family>(
 }
 
 fn closed<F: Family>(show: &Show, world: &World<F>, sales: Vec<Sale>, opened: Time) -> Sold {
-    let mut seats: Vec<u64> = sales.iter().map(|sale| sale.seat).collect();
-    seats.sort_unstable();
-    let twice = seats.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0]);
-    let customers = seats.len() as u64;
-    seats.dedup();
+    let customers = sales.len() as u64;
+    let (mut seats, mut resold) = (BTreeSet::new(), None);
+    for sale in &sales {
+        if !seats.insert(sale.seat) {
+            resold.get_or_insert(sale.seat);
+        }
+    }
+    let mut twice: Vec<Sale> = sales.into_iter().filter(|sale| Some(sale.seat) == resold).collect();
+    if let Some((first, later)) = twice.split_first_mut() {
+        later.iter_mut().for_each(|sale| sale.cause = Some(sale.cause_after(first)));
+    }
     Sold {
         way: show.way,
         seed: show.seed,
         seats: show.seats,
         customers,
         oversold: customers - seats.len() as u64,
-        twice: sales.into_iter().filter(|sale| Some(sale.seat) == twice).collect(),
+        twice,
         seconds: world.now().since(opened).as_secs_f64(),
         violation: world.violation().map(ToString::to_string),
     }

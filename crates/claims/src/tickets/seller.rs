@@ -29,6 +29,39 @@ pub struct Sale {
     pub asked_ms: f64,
     /// When the customer was told.
     pub told_ms: f64,
+    /// Why the seat was sold again; none for its first sale.
+    pub cause: Option<ResaleCause>,
+    /// When the seller sent the read.
+    #[serde(skip)]
+    look_began_ms: f64,
+    /// The value that it read, which only one write stored.
+    #[serde(skip)]
+    read: u64,
+}
+
+/// Why a seller took a seat for free that another sale had taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ResaleCause {
+    /// It began to read before the first sale was acknowledged.
+    Race,
+    /// It began to read afterwards, and still got the value that the first sale had overwritten.
+    StaleRead,
+    /// It began to read afterwards, and another write had stored the same count again.
+    CountRewritten,
+}
+
+impl Sale {
+    /// Why this sale happened although `first` sold the same seat.
+    pub(super) fn cause_after(&self, first: &Sale) -> ResaleCause {
+        if self.look_began_ms <= first.told_ms {
+            ResaleCause::Race
+        } else if self.read == first.read {
+            ResaleCause::StaleRead
+        } else {
+            ResaleCause::CountRewritten
+        }
+    }
 }
 
 /// What a seller wants to do now.
@@ -76,8 +109,8 @@ pub(super) struct Seller {
     way: Way,
     place: usize,
     clock: Clock,
-    /// What the store last said of the seats, and when.
-    seats: Option<(u64, Time)>,
+    /// What the store last said of the seats, and when that was asked and answered.
+    seats: Option<(u64, [Time; 2])>,
     /// What the store last said of the lock, and since when it says so.
     lock: Option<(u64, Time)>,
     /// The lock's value while it is this seller's, how often that was used, and until when it counts on it.
@@ -199,7 +232,7 @@ impl Seller {
                 None
             }
             Ask::Get { .. } => {
-                self.seats = held(record).map(|value| (value, record.completed));
+                self.seats = held(record).map(|value| (value, [record.invoked, record.completed]));
                 None
             }
             Ask::Swap { expected, value, .. } if done => self.sold(expected, value, record, opened),
@@ -209,7 +242,7 @@ impl Seller {
             }
             // Another seller was faster, and the store says what is there now; or the outcome is unknown, and the customer leaves.
             _ => {
-                self.seats = held(record).map(|value| (value, record.completed));
+                self.seats = held(record).map(|value| (value, [record.invoked, record.completed]));
                 None
             }
         }
@@ -217,12 +250,12 @@ impl Seller {
 
     fn sold(&mut self, before: u64, after: u64, record: &Record, opened: Time) -> Option<Sale> {
         let ms = |at: Time| at.since(opened).as_secs_f64() * 1e3;
-        let looked = self.seats.map_or(record.invoked, |(_, at)| at);
+        let [look_began, looked] = self.seats.map_or([record.invoked; 2], |(_, at)| at);
         if let Some((_, used, _)) = &mut self.mine {
             *used += 1;
         }
         // Who compares knows what is there now; who does not had better look again.
-        self.seats = self.way.is_right().then_some((after, record.completed));
+        self.seats = self.way.is_right().then_some((after, [record.invoked, record.completed]));
         Some(Sale {
             seat: number(before),
             cinema: self.cinema(),
@@ -230,6 +263,9 @@ impl Seller {
             looked_ms: ms(looked),
             asked_ms: ms(record.invoked),
             told_ms: ms(record.completed),
+            cause: None,
+            look_began_ms: ms(look_began),
+            read: before,
         })
     }
 }

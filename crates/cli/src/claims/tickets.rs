@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use synod_claims::tickets::{self, SEATS_MAX, Show, Sold, Way, Weather};
+use synod_claims::tickets::{self, ResaleCause, SEATS_MAX, Show, Sold, Way, Weather};
 
 use super::flags::Common;
 use super::page::escape;
@@ -173,7 +173,7 @@ fn tell(options: &Options, all: &[Tried]) -> Sheet {
     let broken = all.iter().filter_map(|tried| Some((tried.way, tried.broken.as_ref()?)));
     let mut sales = Table::new(
         "How it comes to that: every sale of the first seat that was sold twice",
-        &["way", "seat", "cinema, seller", "looked", "asked", "told the customer"],
+        &["way", "seat", "cinema, seller", "looked", "asked", "told the customer", "why"],
     );
     for (way, sold) in broken {
         for sale in &sold.twice {
@@ -184,12 +184,13 @@ fn tell(options: &Options, all: &[Tried]) -> Sheet {
                 ms(sale.looked_ms),
                 ms(sale.asked_ms),
                 ms(sale.told_ms),
+                why(sale.cause).to_owned(),
             ]);
         }
     }
     if !sales.rows.is_empty() {
         tables.push(sales);
-        notes.push("Times count from the opening. Who looked before the other one sold, and wrote after, sold his seat.".to_owned());
+        notes.push("Times count from the opening. The wrong ways write one less than they read, without comparing it with what the store holds by then.".to_owned());
     }
     let wrong: Vec<String> = all.iter().filter(|tried| !tried.is_as_claimed()).map(complaint).collect();
     let right = all.iter().filter(|tried| tried.way.is_right()).count();
@@ -226,6 +227,15 @@ fn tell(options: &Options, all: &[Tried]) -> Sheet {
         picture: picture(all),
         command,
         data: json!({ "ways": rows }),
+    }
+}
+
+fn why(cause: Option<ResaleCause>) -> &'static str {
+    match cause {
+        None => "first sale",
+        Some(ResaleCause::Race) => "began to look before the first sale was acknowledged",
+        Some(ResaleCause::StaleRead) => "looked after the first sale, at a replica that did not have it yet",
+        Some(ResaleCause::CountRewritten) => "looked after another write had stored the same count again",
     }
 }
 
