@@ -131,7 +131,7 @@ pub struct Seen {
 pub struct Settled {
     /// Whether all replicas hold the same in the end, and none ever differed from the others.
     pub agree: bool,
-    /// How long after the last write all replicas showed it, in milliseconds: the window of the whole cluster.
+    /// How long after the last write all replicas held the same data, in milliseconds. Earlier writes may have taken longer.
     pub settled_ms: Option<f64>,
 }
 
@@ -147,7 +147,7 @@ impl Settled {
 pub enum Weather {
     /// Nothing.
     Quiet,
-    /// One replica after the other is cut off for a while.
+    /// Four times a random replica is cut off, for a twelfth of the run each time.
     Rough,
 }
 
@@ -185,7 +185,7 @@ pub fn run<F: Family>(
     }
     let mut numbers = vec![0u64; KEYS as usize];
     let mut places: Vec<(usize, usize)> = Vec::new();
-    // One after the other is away, for a quarter of the time in all.
+    // Four times a random replica is cut off, for a third of the time in all.
     let spell = lasts / 12;
     let mut next_spell = start + spell;
     let mut away = None;

@@ -40,6 +40,14 @@ fn holds(arguments: &[&str]) -> serde_json::Value {
     json
 }
 
+fn found(told: &serde_json::Value) -> &str {
+    told["found"].as_str().expect("a verdict")
+}
+
+fn number(value: &serde_json::Value) -> f64 {
+    value.as_f64().expect("a number")
+}
+
 /// One protocol at every level, with a row in which the network is there twice.
 #[test]
 fn cap_gives_something_up() {
@@ -48,6 +56,18 @@ fn cap_gives_something_up() {
     let weakened: Vec<&str> = rows.iter().filter_map(|row| row["weakened"].as_str()).collect();
     assert_eq!(weakened, ["availability", "availability", "availability", "availability", "partition"]);
     assert!(rows.iter().all(|row| row["lost"] == 0));
+}
+
+/// A run that loses acknowledged writes is not linearizable, even if it refuses the reads that would show it.
+#[test]
+fn cap_judges_the_final_reads() {
+    let told = holds(&["cap", "--protocol", "primary-backup async"]);
+    let rows = told["data"]["rows"].as_array().expect("rows");
+    assert!(rows[0]["reading"] == "linearizable" && rows[0]["lost"] != 0, "{}", rows[0]["lost"]);
+    for row in rows {
+        assert_eq!(row["linearizable"], row["lost"] == 0, "{}, {}", row["protocol"], row["reading"]);
+    }
+    assert!(found(&told).contains("0 give up availability, 0 consistency and 4 both"), "{}", found(&told));
 }
 
 /// The schedules are loops in which everybody hears something, and the coin takes the rounds that it should.
@@ -80,6 +100,50 @@ fn windows_and_nines() {
     let told = holds(&["nines", "--years", "1", "--rate", "pause=2", "--rate", "upgrade=1"]);
     let four = &told["data"]["nines"][3];
     assert!((four["seconds"].as_f64().expect("a figure") / 60.0 - 52.56).abs() < 1e-6, "{four}");
+}
+
+/// The headline names the worst lag of any read, and says nothing of linearizable reads where there were none.
+#[test]
+fn the_window_is_the_worst_lag() {
+    let told = holds(&["window", "--seconds", "3", "--protocol", "raft"]);
+    let runs = told["data"].as_array().expect("runs");
+    let rows = runs.iter().flat_map(|run| run["rows"].as_array().expect("rows"));
+    let worst = rows.map(|row| number(&row["staleness"]["behind_ms"][3])).fold(0.0, f64::max);
+    assert!(
+        runs.iter().all(|run| number(&run["settled_ms"]) < worst),
+        "earlier writes took longer than the last"
+    );
+    assert!(found(&told).starts_with(&format!("reads were up to {worst:.0} ms behind")), "{}", found(&told));
+    assert!(found(&told).ends_with("No linearizable read was stale."));
+    let told = holds(&["window", "--seconds", "1", "--protocol", "causal"]);
+    assert!(!found(&told).contains("linearizable"), "{}", found(&told));
+}
+
+/// Seed 4 pauses one follower for 4.2 s, and 28 hours later breaks the machine of the other for 8 hours. The two do not overlap,
+/// so there is always a majority, and no outage is longer than a few elections.
+#[test]
+fn faults_that_are_hours_apart_do_not_overlap() {
+    let told = holds(&["nines", "--years", "1", "--seed", "4"]);
+    let year = &told["data"]["years"][0];
+    assert!(year["causes"]["machine"] == 5 && year["down_skipped"] == 0.0, "{year}");
+    let outages = year["outages"].as_array().expect("outages");
+    assert!(!outages.is_empty() && outages.iter().all(|seconds| number(seconds) < 10.0), "{year}");
+}
+
+/// Downtime is skipped only without a majority: while a broken machine leaves one of two members, but not two of three.
+#[test]
+fn only_time_without_a_majority_is_skipped() {
+    let year = |members: &str| {
+        let rates = ["crash=0", "upgrade=0", "pause=0", "cut=0", "common=0", "machine=3"];
+        let mut arguments = vec!["nines", "--years", "1", "--members", members];
+        arguments.extend(rates.into_iter().flat_map(|rate| ["--rate", rate]));
+        holds(&arguments)["data"]["years"][0].clone()
+    };
+    let (two, three) = (year("2"), year("3"));
+    let (faults, skipped) = (number(&two["causes"]["machine"]), number(&two["down_skipped"]));
+    assert!(skipped > 1790.0 * faults, "each lasts half an hour at least: {two}");
+    assert!((0.0..number(&two["simulated"])).contains(&(number(&two["down"]["machine"]) - skipped)), "{two}");
+    assert!(number(&three["causes"]["machine"]) > 0.0 && three["down_skipped"] == 0.0, "{three}");
 }
 
 /// The wrong ways sell a seat twice, which is what is claimed of them.

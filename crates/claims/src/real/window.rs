@@ -39,7 +39,7 @@ pub fn run(
     histories::warm_up(&mut members, &parts, seed)?;
     let stage = Stage::new(KEYS, u64::MAX, Duration::from_secs(2), seed);
     let mut told = play(&mut members, &stage, &parts, |members, stage| {
-        // One member after the other is away, for a quarter of the time in all.
+        // Four times a random member is cut off, for a third of the time in all.
         let (mut rng, spell) = (Rng::new(seed), lasts / 12);
         while stage.now() < Time::ZERO + lasts && !stage.is_over() {
             stage.wait(spell * 2);

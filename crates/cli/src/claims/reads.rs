@@ -113,6 +113,16 @@ fn lasts(seconds: u64) -> anyhow::Result<Duration> {
     Ok(Duration::from_secs(seconds))
 }
 
+/// Without an acknowledged write no read is stale, and there is nothing to converge on.
+fn require_writes(seen: &Seen) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        seen.writes > 0,
+        "{}: no write was acknowledged during the run; raise --seconds",
+        seen.protocol
+    );
+    Ok(())
+}
+
 pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
     if options.real {
         return levels(&options.common, options.operations);
@@ -120,6 +130,7 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
     let subject = named(&options.protocol)?;
     let (name, seed, lasts) = (subject.name, options.common.seed, lasts(options.seconds)?);
     let seen = (subject.simulate)(name, seed, Weather::Rough, lasts, subject.flags)?;
+    require_writes(&seen)?;
     let mut table =
         Table::new("", &["asked for", "in fact", "reads", "stale", "backward", "worst lag", "the checker"]);
     for row in &seen.rows {
@@ -130,7 +141,11 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
             row.staleness.stale.to_string(),
             row.staleness.backward.to_string(),
             time(row.staleness.behind_ms[3]),
-            row.why.clone().unwrap_or_else(|| "no violation".to_owned()),
+            match (&row.why, row.consistency.linearizable) {
+                (Some(why), _) => why.clone(),
+                (None, Some(_)) => "no violation".to_owned(),
+                (None, None) => "undecided".to_owned(),
+            },
         ]);
     }
     let stale = seen.rows.iter().find(|row| row.consistency.linearizable == Some(false));
@@ -140,10 +155,12 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
         .find(|row| row.reading == Reading::Linearizable && row.consistency.linearizable != Some(true));
     let verdict = match (seen.end.agree, stale, broken) {
         (false, ..) => Err("the replicas did not agree".to_owned()),
-        (_, _, Some(_)) => Err("reads behind a fence were not linearizable".to_owned()),
+        (_, _, Some(row)) => {
+            Err(format!("the checker found linearizable reads to be {}", row.consistency.in_fact))
+        }
         (_, None, _) => Err("no reader saw the past".to_owned()),
         (true, Some(_), None) => Ok(format!(
-            "all replicas agree on {} writes, and {} of {} reads that did not insist showed what had been overwritten.",
+            "all replicas hold the same data after {} acknowledged writes, but {} of {} reads at levels below linearizable were stale.",
             seen.writes,
             seen.rows.iter().map(|row| row.staleness.stale).sum::<usize>(),
             seen.rows
@@ -159,7 +176,7 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
         verdict,
         tables: vec![table],
         notes: vec![
-            "One run, one log, four groups of readers at the same time; one replica after the other is cut off for a while. Stale: a newer value had been acknowledged before the \
+            "One run, with a group of readers for each level; four times a random replica is cut off for a twelfth of the run. Stale: a newer value had been acknowledged before the \
              read was asked. Backward: the same reader had seen a newer one. With one log, sequential and causal reads wait for the same: what the session has seen."
                 .to_owned(),
         ],
@@ -283,9 +300,10 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
         }
     }
     progress::step(chosen.len(), chosen.len(), "protocols");
+    all.iter().try_for_each(require_writes)?;
     let mut table = Table::new(
         "How far behind reads are",
-        &["protocol", "network", "reads", "stale", "median", "90 %", "99 %", "worst", "window time"],
+        &["protocol", "network", "reads", "stale", "median", "90 %", "99 %", "worst", "last write converged"],
     );
     for seen in &all {
         for row in &seen.rows {
@@ -300,21 +318,24 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
                 most,
                 nearly,
                 worst,
-                seen.end.settled_ms.map_or("does not end".to_owned(), time),
+                seen.end.settled_ms.map_or("not in time".to_owned(), time),
             ]);
         }
     }
     let fenced = all.iter().flat_map(|seen| &seen.rows).filter(|row| row.reading == Reading::Linearizable);
-    let late: usize = fenced.map(|row| row.staleness.stale).sum();
+    let late: usize = fenced.clone().map(|row| row.staleness.stale).sum();
     let endless = all.iter().find(|seen| seen.end.settled_ms.is_none());
     let verdict = match (late, endless) {
-        (1.., _) => Err(format!("{late} reads behind a fence were stale")),
+        (1.., _) => Err(format!("{late} linearizable reads were stale")),
         (_, Some(seen)) => Err(format!("{}: replicas did not come to show the same", seen.protocol)),
         (0, None) => {
-            let windows = all.iter().filter_map(|seen| seen.end.settled_ms);
+            let lags = all.iter().flat_map(|seen| &seen.rows).map(|row| row.staleness.behind_ms[3]);
+            let settled = all.iter().filter_map(|seen| seen.end.settled_ms);
             Ok(format!(
-                "every window closed, the longest after {}; reads behind a fence had none.",
-                time(windows.fold(0.0, f64::max))
+                "reads were up to {} behind; after the last write, all replicas converged within {}.{}",
+                time(lags.fold(0.0, f64::max)),
+                time(settled.fold(0.0, f64::max)),
+                if fenced.count() > 0 { " No linearizable read was stale." } else { "" }
             ))
         }
     };
@@ -327,12 +348,13 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
     }
     Ok(Sheet {
         title: "The window of eventual consistency".to_owned(),
-        claim: "Eventual consistency promises that all replicas show the same at last, and not when. How long that takes is the window time.".to_owned(),
+        claim: "Eventual consistency promises that all replicas converge, but not when. The window of a write is the time from its acknowledgement until every read sees it.".to_owned(),
         verdict,
         tables: vec![table],
         notes: vec![
-            "A read lags as long as the first write that it missed had been acknowledged when it was asked. Window time: from the last acknowledgement until every replica showed it. \
-             Rough: one replica after the other is cut off for a twelfth of the time."
+            "A read is behind by the time since the first write that it missed was acknowledged, so the longest window is at least the worst of these times. \
+             The last column is about the last write only: from its acknowledgement until all replicas held the same data, with every link repaired. \
+             Rough: four times a random replica is cut off for a twelfth of the run."
                 .to_owned(),
             if options.real { "Three real members in networks of their own." } else { "Simulated members." }.to_owned(),
         ],
@@ -377,7 +399,7 @@ fn bars(seen: &Seen) -> String {
             row.staleness.backward
         );
     }
-    out.push_str("</div><figcaption><span class=\"k kg\"></span>reads that showed the newest acknowledged value<span class=\"k kb\"></span>reads that showed the past; one log for all four</figcaption></figure>");
+    out.push_str("</div><figcaption><span class=\"k kg\"></span>reads that showed the newest acknowledged value<span class=\"k kb\"></span>reads that showed the past; one run for all levels</figcaption></figure>");
     out
 }
 
