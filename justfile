@@ -68,6 +68,10 @@ bench-check:
     cargo build --release -p synod-check --examples
     bench/checker | tee target/checker.md
 
+# How long the checker takes for a bank of 100,000 operations, of which 3 % time out (docs/checker.md).
+bench-bank:
+    cargo run --release -p synod-check --example bank
+
 # Many simulated clusters under faults: `just sweep raft 100000` is a night's work.
 sweep protocol="raft" seeds="1000":
     cargo run --release -- simulate --protocol {{protocol}} --seeds {{seeds}}

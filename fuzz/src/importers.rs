@@ -4,9 +4,10 @@
 //! enough for thousands of inputs a second, and printed, so that nothing behind the importer can be broken by
 //! what came through it.
 
+use synod_check::assessment::Assessment;
 use synod_check::budget::Budget;
-use synod_check::formats::{self, Format, Options};
-use synod_check::{json, ladder};
+use synod_check::formats::{self, Format, Reader};
+use synod_check::json;
 
 /// Judging grows with the length of a history; the importers are what is tried here.
 const OPERATIONS_JUDGED_MAX: usize = 200;
@@ -55,22 +56,26 @@ importers! {
 }
 
 fn read(bytes: &[u8], format: Option<Format>) {
-    let options = Options { format, ..Options::default() };
-    match formats::read_all(bytes, "fuzz", &options) {
-        Ok(histories) => {
-            for history in
-                histories.iter().filter(|history| history.operations.len() <= OPERATIONS_JUDGED_MAX)
+    let mut reader = Reader::default();
+    reader.options.format = format;
+    match reader.read_all(bytes, "fuzz") {
+        Ok(recordings) => {
+            for recording in
+                recordings.iter().filter(|one| one.history.operations.len() <= OPERATIONS_JUDGED_MAX)
             {
                 let budget = Budget { steps_max: STEPS_MAX, memory_max: MEMORY_MAX, ..Budget::default() };
-                let report = ladder::check(history, &budget);
-                assert!(!json::line(history, &report).is_empty());
+                assert!(!json::assessment_line(&Assessment::of(recording, &budget)).is_empty());
             }
         }
         Err(error) => {
             // What is missing at the end of an input may be told as missing on the line behind it.
             // Old files end their lines with a return.
             let lines = bytes.iter().filter(|byte| matches!(byte, b'\n' | b'\r')).count() as u32 + 2;
-            assert!((1..=lines).contains(&error.place.line), "{error}: the input ends before line {lines}");
+            let is_gzip = bytes.starts_with(&[0x1f, 0x8b]);
+            assert!(
+                is_gzip || (1..=lines).contains(&error.place.line),
+                "{error}: the input ends before line {lines}"
+            );
             assert!(error.place.column >= 1 && !error.expected.is_empty(), "{error}");
         }
     }

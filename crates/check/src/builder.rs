@@ -198,13 +198,23 @@ impl Builder {
         self.last_event
     }
 
-    /// Returns the history: open calls become unknown, operations are sorted, and anomalies are reported.
-    pub fn finish(mut self) -> History {
+    /// The time of the last event, after corrections.
+    pub(crate) fn last_time(&self) -> Time {
+        self.last_event
+    }
+
+    /// Adds the calls that are still open as operations of unknown outcome.
+    pub(crate) fn close_open_calls(&mut self) {
         let mut open: Vec<(u32, Open)> = std::mem::take(&mut self.open).into_iter().collect();
         open.sort_by_key(|(_, open)| (open.invoked, open.line));
         for (process, call) in open {
             self.close(Process(process), call, Outcome::Unknown, NEVER);
         }
+    }
+
+    /// Returns the history: open calls become unknown, operations are sorted, and anomalies are reported.
+    pub fn finish(mut self) -> History {
+        self.close_open_calls();
         let mut history = self.history;
         if !history.operations.is_sorted_by_key(|operation| operation.invoked) {
             history.operations.sort_by_key(|operation| operation.invoked);

@@ -10,7 +10,8 @@
 //! process's last read of each key that is compared.
 //!
 //! Linearizable histories converge; no other level guarantees it, because only real time bounds when a write
-//! arrives. A value that was never written violates this level like every other.
+//! arrives. A value that was never written violates this level like every other. Sets and counters have
+//! their own check, of their final reads.
 //!
 //! *Staleness* needs one clock and unique values. The value of a read was certainly replaced at the first
 //! moment at which some write of the key had completed that was called after the read's source had completed;
@@ -20,7 +21,8 @@
 use std::collections::BTreeMap;
 
 use crate::budget::Budget;
-use crate::history::{Clock, History, NEVER, Operation, Time, Value};
+use crate::convergence;
+use crate::history::{Clock, History, ModelKind, NEVER, Operation, Time, Value};
 use crate::reads_from::{Op, ReadsFrom, Source, Undecidable, read_value};
 use crate::verdict::{Evidence, Exhausted, Limit, Staleness, Verdict};
 
@@ -43,6 +45,17 @@ const ALGORITHM: &str = "last reads at rest";
 /// assert_eq!((staleness.fresh, staleness.stale, staleness.oldest), (1, 1, 5));
 /// ```
 pub fn check(history: &History, _budget: &Budget) -> (Verdict, String, Option<Staleness>) {
+    check_with_final_reads(history, &[])
+}
+
+/// The same, with the invocation times of the reads of sets and counters that are marked as final.
+pub(crate) fn check_with_final_reads(
+    history: &History,
+    marked: &[Time],
+) -> (Verdict, String, Option<Staleness>) {
+    if matches!(history.model, ModelKind::Set | ModelKind::Counter) {
+        return (convergence::check(history, marked), convergence::ALGORITHM.to_string(), None);
+    }
     let reads_from = ReadsFrom::of(history);
     if let Err(Undecidable::NotRegister { .. } | Undecidable::TooLong) = &reads_from {
         let reason = reads_from.as_ref().err().map_or(String::new(), |reason| reason.words(history));

@@ -2,11 +2,16 @@
 //!
 //! Each level's name is a field of its own, `true`, `false` or `"unknown"`, next to `strongest`, `algorithm`
 //! and `time_ms`; `levels` contains the details. Operations are identified by `id` and `line` of the input. The
-//! order of fields is fixed.
+//! order of fields is fixed; what an [`Assessment`] adds to a report comes last, also in `levels`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::history::History;
+use crate::assessment::{Assessment, Requirement};
+use crate::guarantees::GuaranteeFinding;
+use crate::history::{Datum, History};
 use crate::reading;
 use crate::transactions::{Anomaly, is_transactional};
 use crate::verdict::{Evidence, Finding, KeyReport, Level, Report, Staleness, Verdict};
@@ -60,6 +65,20 @@ struct Object<'a> {
     warnings: Vec<WarningObject<'a>>,
     read_as: String,
     unanswered: usize,
+}
+
+/// A report with the additions of an assessment.
+#[derive(Serialize)]
+struct AssessmentObject<'a> {
+    #[serde(flatten)]
+    report: Object<'a>,
+    #[serde(flatten)]
+    single_access: Option<TransactionLevels>,
+    /// Each guarantee that applies, by its name.
+    #[serde(flatten)]
+    guarantees: BTreeMap<&'static str, Truth>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    assumed_initial: Option<serde_json::Value>,
 }
 
 /// The levels that only transactions have.
@@ -152,9 +171,49 @@ struct WarningObject<'a> {
 
 /// The report as one line of JSON.
 pub fn line(history: &History, report: &Report) -> String {
+    // Serialising strings, numbers and lists of them cannot fail.
+    serde_json::to_string(&object(history, report)).unwrap_or_default()
+}
+
+/// The assessment as one line of JSON: the fields of [`line`], followed by its own.
+pub fn assessment_line(assessment: &Assessment<'_>) -> String {
+    let Assessment { recording, report, isolation, guarantees } = assessment;
+    let history = &recording.history;
+    let mut report = Object { read_as: recording.read_as(), ..object(history, report) };
+    report.transactions.take_if(|_| !recording.has_model());
+    report.levels.extend(isolation.iter().map(|finding| level(history, finding)));
+    report.levels.extend(guarantees.iter().map(|finding| guarantee(history, finding)));
+    let holds =
+        |level| assessment.decided(Requirement::Level(level)).map_or(Truth::Unknown("unknown"), Truth::Known);
+    let named = |finding: &GuaranteeFinding| (finding.guarantee.name(), truth(&finding.verdict));
+    let object = AssessmentObject {
+        report,
+        single_access: (!isolation.is_empty()).then(|| transaction_levels(holds)),
+        guarantees: guarantees.iter().map(named).collect(),
+        assumed_initial: recording.assumed_initial().map(|initial| match initial {
+            Datum::Int(number) => (*number).into(),
+            _ => serde_json::Value::Null,
+        }),
+    };
+    serde_json::to_string(&object).unwrap_or_default()
+}
+
+fn transaction_levels(holds: impl Fn(Level) -> Truth) -> TransactionLevels {
+    TransactionLevels {
+        strict_serializable: holds(Level::Linearizable),
+        serializable: holds(Level::Serializable),
+        snapshot_isolation: holds(Level::SnapshotIsolation),
+        repeatable_read: holds(Level::RepeatableRead),
+        causal: holds(Level::Causal),
+        read_atomic: holds(Level::ReadAtomic),
+        read_committed: holds(Level::ReadCommitted),
+    }
+}
+
+fn object<'a>(history: &History, report: &'a Report) -> Object<'a> {
     let holds =
         |level| report.finding(level).map_or(Truth::Unknown("unknown"), |finding| truth(&finding.verdict));
-    let object = Object {
+    Object {
         name: &report.name,
         format: report.format,
         model: report.model,
@@ -171,15 +230,7 @@ pub fn line(history: &History, report: &Report) -> String {
         monotonic_writes: holds(Level::MonotonicWrites),
         writes_follow_reads: holds(Level::WritesFollowReads),
         eventual: holds(Level::Eventual),
-        transactions: is_transactional(history.model).then(|| TransactionLevels {
-            strict_serializable: holds(Level::Linearizable),
-            serializable: holds(Level::Serializable),
-            snapshot_isolation: holds(Level::SnapshotIsolation),
-            repeatable_read: holds(Level::RepeatableRead),
-            causal: holds(Level::Causal),
-            read_atomic: holds(Level::ReadAtomic),
-            read_committed: holds(Level::ReadCommitted),
-        }),
+        transactions: is_transactional(history.model).then(|| transaction_levels(holds)),
         strongest: name(report.strongest()),
         strongest_all: report.maximal().into_iter().map(Level::name).collect(),
         algorithm: report.finding(Level::Linearizable).map_or("none", |finding| &finding.algorithm),
@@ -200,9 +251,7 @@ pub fn line(history: &History, report: &Report) -> String {
             .collect(),
         read_as: reading::read_as(history),
         unanswered: reading::unanswered(history),
-    };
-    // Serialising strings, numbers and lists of them cannot fail.
-    serde_json::to_string(&object).unwrap_or_default()
+    }
 }
 
 fn name(level: Option<Level>) -> &'static str {
@@ -210,7 +259,21 @@ fn name(level: Option<Level>) -> &'static str {
 }
 
 fn level<'a>(history: &History, finding: &'a Finding) -> LevelObject<'a> {
-    let (evidence, unknown) = match &finding.verdict {
+    judged(history, finding.level.name(), &finding.verdict, &finding.algorithm, finding.elapsed)
+}
+
+fn guarantee<'a>(history: &History, finding: &'a GuaranteeFinding) -> LevelObject<'a> {
+    judged(history, finding.guarantee.name(), &finding.verdict, finding.algorithm, finding.elapsed)
+}
+
+fn judged<'a>(
+    history: &History,
+    level: &'static str,
+    verdict: &'a Verdict,
+    algorithm: &'a str,
+    elapsed: Duration,
+) -> LevelObject<'a> {
+    let (evidence, unknown) = match verdict {
         Verdict::Holds(_) => (None, None),
         Verdict::Violated(found) => (Some(evidence(history, found)), None),
         Verdict::Unknown(exhausted) => {
@@ -218,10 +281,10 @@ fn level<'a>(history: &History, finding: &'a Finding) -> LevelObject<'a> {
         }
     };
     LevelObject {
-        level: finding.level.name(),
-        holds: truth(&finding.verdict),
-        algorithm: &finding.algorithm,
-        time_ms: finding.elapsed.as_secs_f64() * 1e3,
+        level,
+        holds: truth(verdict),
+        algorithm,
+        time_ms: elapsed.as_secs_f64() * 1e3,
         evidence,
         unknown,
     }

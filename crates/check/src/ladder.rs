@@ -7,13 +7,15 @@
 use std::time::Duration;
 
 use crate::budget::Budget;
-use crate::history::{Call, Clock, History, Key, ModelKind};
+use crate::guarantees::balances;
+use crate::history::{Call, Clock, History, Key, ModelKind, Operation, Time, Warning, WarningKind};
+use crate::html::report_of;
 use crate::linearizable::revisions::{self, Binds};
 use crate::linearizable::{self, PartVerdict};
 use crate::registers::{self, Registers};
 use crate::transactions::{self, Judge, is_transactional};
 use crate::verdict::{Exhausted, Finding, KEYS_LISTED_MAX, KeyReport, Level, Limit, Report, Verdict};
-use crate::{causal, eventual, sequential, watch};
+use crate::{causal, eventual, reading, sequential, watch};
 
 /// Keys with more operations in all than this are judged for linearizability alone, not for every level.
 const KEY_LEVELS_OPERATIONS_MAX: usize = 200_000;
@@ -33,7 +35,24 @@ const KEY_LEVELS_OPERATIONS_MAX: usize = 200_000;
 /// assert_eq!(report.strongest(), Some(Level::Sequential));
 /// ```
 pub fn check(history: &History, budget: &Budget<'_>) -> Report {
+    check_with_final_reads(history, &[], budget)
+}
+
+/// The same, with the invocation times of the reads that are marked as final.
+pub(crate) fn check_with_final_reads(history: &History, marked: &[Time], budget: &Budget<'_>) -> Report {
     let begin = budget.watcher.now();
+    // If every operation failed, nothing happened, and every level holds. Knossos says the same.
+    if let Some(verdict) = without_success(history).filter(|_| reading::unanswered(history) > 0) {
+        let levels: &[Level] =
+            if is_transactional(history.model) { &Level::TRANSACTIONS } else { &Level::ALL };
+        let unknown = |&level| Finding {
+            level,
+            verdict: verdict.clone(),
+            algorithm: "none".into(),
+            elapsed: Duration::ZERO,
+        };
+        return report_of(history, levels.iter().map(unknown).collect());
+    }
     if is_transactional(history.model) {
         return of_transactions(history, budget);
     }
@@ -44,7 +63,13 @@ pub fn check(history: &History, budget: &Budget<'_>) -> Report {
     let begin_eventual = budget.watcher.now();
     let registers = registers::of(history);
     let judged = registers.as_ref().map_or(history, |registers| &registers.history);
-    let (mut verdict, algorithm, staleness) = eventual::check(judged, budget);
+    let (mut verdict, algorithm, staleness) = match history.model {
+        // It is implied, and only registers have staleness.
+        ModelKind::Set | ModelKind::Counter if ladder.decided(Level::Eventual).is_some() => {
+            (Verdict::holds(), String::new(), None)
+        }
+        _ => eventual::check_with_final_reads(judged, marked),
+    };
     if let Some(registers) = &registers {
         of_registers(&mut verdict, registers);
     }
@@ -52,17 +77,29 @@ pub fn check(history: &History, budget: &Budget<'_>) -> Report {
         ladder.found(Level::Eventual, verdict, algorithm, begin_eventual);
     }
     Report {
-        name: history.name.clone(),
-        format: history.format,
-        model: history.model.name(),
-        operations: history.operations.len(),
-        findings: ladder.finish(),
         keys: keys(history, parts, budget),
         watch: watch::check(history),
         staleness,
-        warnings: history.warnings.clone(),
         elapsed: budget.watcher.now().saturating_sub(begin),
+        ..report_of(history, ladder.finish())
     }
+}
+
+/// An unknown verdict, if nothing succeeded. Any store passes such a test, even a dead one.
+pub(crate) fn without_success(history: &History) -> Option<Verdict> {
+    if history.operations.iter().any(Operation::is_ok) || !history.watches.is_empty() {
+        return None;
+    }
+    let unanswered = reading::unanswered(history);
+    let failed = history.operations.len() - unanswered;
+    let progress = format!("no operation succeeded ({failed} failed, {unanswered} without an answer)");
+    Some(Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }))
+}
+
+/// The report on a workload that is only judged for linearizability.
+pub(crate) fn of_one_verdict(history: &History, model: &'static str, linearizable: Finding) -> Report {
+    let ladder = Ladder { budget: &Budget::default(), findings: vec![linearizable] };
+    Report { model, ..report_of(history, ladder.finish()) }
 }
 
 /// Judges the levels of transactions, strong to weak.
@@ -107,18 +144,15 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
         ladder.imply(&Level::ALL);
     }
     ladder.findings.sort_by_key(|finding| finding.level);
-    Report {
-        name: history.name.clone(),
-        format: history.format,
-        model: history.model.name(),
-        operations: history.operations.len(),
-        findings: ladder.findings,
-        keys: Vec::new(),
-        watch: Vec::new(),
-        staleness: None,
-        warnings: history.warnings.clone(),
-        elapsed: budget.watcher.now().saturating_sub(begin),
+    let mut report = report_of(history, ladder.findings);
+    if let Some(overdraft) =
+        (history.model == ModelKind::Bank).then(|| balances::negative_balance(history)).flatten()
+    {
+        let line = history.operations[overdraft.operations[0] as usize].line;
+        let message = format!("{}; the levels allow overdrafts, --require bank does not", overdraft.reason);
+        report.warnings.push(Warning { kind: WarningKind::Assumption, line, message, count: 1 });
     }
+    Report { elapsed: budget.watcher.now().saturating_sub(begin), ..report }
 }
 
 struct Ladder<'a, 'b> {

@@ -7,6 +7,7 @@
 //! The modules:
 //! - [`history`] operations, with interned keys and values; [`etcd`] the operations of etcd's store
 //! - [`builder`] builds a history from events, with warnings for anomalies
+//! - [`assessment`] the levels together with the [`guarantees`] of a workload, such as a log or a bank
 //! - [`verdict`] levels, verdicts, evidence and the report; [`budget`] the limits of a check
 //!
 //! The contract of each level's checker, so that [`ladder`] can call it: it holds no state, never panics, asks
@@ -20,16 +21,19 @@
 //! - `explain::explain(&History, &Finding) -> String` and `html::page(&History, &Report) -> String`
 #![doc = include_str!("../README.md")]
 
+pub mod assessment;
 pub mod brute;
 pub mod budget;
 pub mod builder;
 pub mod causal;
 mod containers;
+mod convergence;
 pub mod etcd;
 pub mod eventual;
 pub mod explain;
 pub mod formats;
 pub mod generate;
+pub mod guarantees;
 pub mod history;
 pub mod html;
 mod interned;

@@ -34,10 +34,14 @@ pub fn read_as(history: &History) -> String {
         ModelKind::TxnRegister => return "transactions on registers".into(),
         ModelKind::Bank => return "a bank, with transfers between its accounts".into(),
     };
-    let nameless = history.keys.len() <= 1
+    if is_single_object(history) { what.into() } else { format!("{what}, one for each key") }
+}
+
+/// Whether the operations name no keys.
+pub(crate) fn is_single_object(history: &History) -> bool {
+    history.keys.len() <= 1
         && (0..history.keys.len() as u32)
-            .all(|key| matches!(history.keys.get(key), Datum::Text(name) if &**name == "register"));
-    if nameless { what.into() } else { format!("{what}, one for each key") }
+            .all(|key| matches!(history.keys.get(key), Datum::Text(name) if &**name == "register"))
 }
 
 /// How many operations got no answer, so that it is not known whether they took effect.

@@ -67,8 +67,9 @@ fn seeds_are_read() {
         for (path, seed) in seeds(target) {
             let format = target.strip_prefix("import_").map(|name| name.replace('_', "-"));
             let format = format.map(|name| synod_check::formats::Format::by_name(&name).expect("a format"));
-            let options = synod_check::formats::Options { format, ..Default::default() };
-            let read = synod_check::formats::read_all(&seed[..], "seed", &options);
+            let mut reader = synod_check::formats::Reader::default();
+            reader.options.format = format;
+            let read = reader.read_all(&seed[..], "seed");
             assert!(read.is_ok_and(|histories| !histories.is_empty()), "{}", path.display());
         }
     }

@@ -12,14 +12,16 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use synod_check::assessment::{Assessment, Recording, Requirement};
 use synod_check::budget::{Budget, Watcher};
-use synod_check::formats::{self, Format, Keys, Options, Robustness};
-use synod_check::history::{Datum, History, ModelKind};
-use synod_check::transactions::{self, is_transactional};
-use synod_check::verdict::{Level, Report, Verdict};
-use synod_check::{explain, html, json, ladder, reading};
+use synod_check::formats::{Format, Keys, Mapping, Options, Reader, Robustness};
+use synod_check::guarantees::Guarantee;
+use synod_check::history::{Datum, ModelKind};
+use synod_check::verdict::Level;
+use synod_check::{html, json};
 
 mod folders;
+mod table;
 
 /// Find the strongest consistency level of a history
 #[derive(clap::Args)]
@@ -32,22 +34,22 @@ pub(crate) struct CheckArgs {
     /// The checks of etcdctl, which need a running cluster
     #[command(subcommand)]
     pub(crate) cluster: Option<crate::ctl::Check>,
-    /// Histories: files in any supported format, a folder of etcd robustness reports, or - for standard input
+    /// Histories: files in any supported format (gzip too), a folder of etcd robustness reports, or - for standard input
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Print one JSON object for each history
     #[arg(long)]
     json: bool,
-    /// Exit with 1 unless every history has this level (3 if that is unknown)
-    #[arg(long, value_name = "LEVEL", value_parser = level)]
-    require: Option<Level>,
+    /// Exit with 1 unless every history has this level or guarantee (3 if that is unknown)
+    #[arg(long, value_name = "LEVEL", value_parser = requirement)]
+    require: Option<Requirement>,
     /// Explain why the next level fails
     #[arg(long)]
     explain: bool,
     /// Write a self-contained page with the history and the violation
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// The format, instead of detecting it: edn, events, jepsen-log, synod, cases, robustness or dbcop
+    /// The format, instead of detecting it: edn, events, jepsen-log, synod, cases, robustness, dbcop or plume
     #[arg(long, value_name = "FORMAT", value_parser = format)]
     format: Option<Format>,
     /// The model, instead of detecting it: register, versioned-register, kv, etcd, set, counter, queue,
@@ -60,6 +62,9 @@ pub(crate) struct CheckArgs {
     /// Initial value of every register: a number, a text, or nil
     #[arg(long, value_name = "VALUE", value_parser = datum, allow_hyphen_values = true)]
     initial: Option<Datum>,
+    /// Your own names for operations, for example fetch=read,store=write; NAME=ignore skips an operation
+    #[arg(long, value_name = "NAME=OPERATION", value_parser = renaming, value_delimiter = ',')]
+    map: Vec<(String, String)>,
     /// Limit of search steps for each level and key
     #[arg(long, value_name = "N", default_value_t = 200_000_000)]
     steps_max: u64,
@@ -74,15 +79,26 @@ pub(crate) struct CheckArgs {
     threads: Option<usize>,
 }
 
-fn level(name: &str) -> Result<Level, String> {
+fn requirement(name: &str) -> Result<Requirement, String> {
     let of_transactions = Level::TRANSACTIONS.into_iter().filter(|level| !Level::ALL.contains(level));
-    let known = Level::ALL.into_iter().chain(of_transactions).map(Level::name).collect::<Vec<_>>().join(", ");
-    Level::by_name(name).ok_or_else(|| format!("no such level; one of {known}"))
+    let levels = Level::ALL.into_iter().chain(of_transactions).map(Level::name);
+    let known: Vec<&str> = levels.chain(Guarantee::ALL.iter().map(|guarantee| guarantee.name())).collect();
+    Requirement::by_name(name).ok_or_else(|| format!("no such level; one of {}", known.join(", ")))
 }
 
 fn format(name: &str) -> Result<Format, String> {
     let known = || Format::ALL.map(|(_, name)| name).join(", ");
-    Format::by_name(name).ok_or_else(|| format!("no such format; one of {}", known()))
+    match name {
+        // The library reads this notation of sessions along with dbcop's.
+        "plume" | "polysi" => Ok(Format::Dbcop),
+        _ => Format::by_name(name).ok_or_else(|| format!("no such format; one of {}, plume", known())),
+    }
+}
+
+fn renaming(pair: &str) -> Result<(String, String), String> {
+    let (name, operation) = pair.split_once('=').ok_or("expected NAME=OPERATION, for example fetch=read")?;
+    Mapping::default().insert(name, operation).map_err(|error| error.to_string())?;
+    Ok((name.to_string(), operation.to_string()))
 }
 
 fn model(name: &str) -> Result<ModelKind, String> {
@@ -131,7 +147,12 @@ impl From<Ending> for ExitCode {
 /// # Errors
 /// If a page cannot be written or standard output is closed. Invalid inputs are reported and give exit status 2.
 pub(crate) fn run(args: CheckArgs) -> anyhow::Result<ExitCode> {
-    let options = Options { format: args.format, model: args.model, initial: args.initial.clone() };
+    let mut reader = Reader::default();
+    reader.options = Options { format: args.format, model: args.model, initial: args.initial.clone() };
+    reader.keys = args.keys;
+    for (name, operation) in &args.map {
+        reader.mapping.insert(name, operation)?;
+    }
     let mut run = Run { args: &args, ending: Ending::Holds, checked: 0, failed: None };
     if is_robustness_run(&args.files) {
         let files: Vec<(PathBuf, i64)> =
@@ -145,10 +166,10 @@ pub(crate) fn run(args: CheckArgs) -> anyhow::Result<ExitCode> {
                 if histories.is_empty() {
                     run.robustness(&file.display().to_string(), &files);
                 }
-                histories.iter().for_each(|(file, name)| run.file(file, name, &options));
+                histories.iter().for_each(|(file, name)| run.file(file, name, &reader));
             } else {
                 let name = file.file_name().unwrap_or(file.as_os_str()).to_string_lossy();
-                run.file(file, &name, &options);
+                run.file(file, &name, &reader);
             }
         }
     }
@@ -202,7 +223,7 @@ impl Run<'_> {
         self.ending = self.ending.max(Ending::Unusable);
     }
 
-    fn file(&mut self, file: &Path, name: &str, options: &Options) {
+    fn file(&mut self, file: &Path, name: &str, reader: &Reader) {
         let input: Box<dyn Read> = if file == Path::new("-") {
             Box::new(std::io::stdin().lock())
         } else {
@@ -212,9 +233,7 @@ impl Run<'_> {
             }
         };
         let input = BufReader::with_capacity(1 << 16, input);
-        let keys = self.args.keys;
-        let mut sink = |history: History| self.history(&history);
-        if let Err(error) = formats::read_with(input, name, options, keys, &mut sink) {
+        if let Err(error) = reader.read(input, name, &mut |recording| self.history(recording)) {
             self.unusable(file, &error);
         }
     }
@@ -235,20 +254,24 @@ impl Run<'_> {
             return self
                 .unusable(Path::new(name), &"no history in it: neither a store of Jepsen's or Maelstrom's, nor etcd's operations.json or watch.json");
         }
-        self.history(&run.finish());
+        self.history(run.finish().into());
     }
 
-    fn history(&mut self, history: &History) {
+    fn history(&mut self, mut recording: Recording) {
         if self.failed.is_some() {
             return;
         }
         self.checked += 1;
-        if let Err(error) = self.judge(history) {
+        if self.args.require.is_some_and(Requirement::is_isolation_level) {
+            recording.judge_as_transactions();
+        }
+        if let Err(error) = self.judge(&recording) {
             self.failed = Some(error);
         }
     }
 
-    fn judge(&mut self, history: &History) -> anyhow::Result<()> {
+    fn judge(&mut self, recording: &Recording) -> anyhow::Result<()> {
+        let history = &recording.history;
         let terminal = Terminal::new(&history.name);
         let budget = Budget {
             steps_max: self.args.steps_max,
@@ -257,10 +280,15 @@ impl Run<'_> {
             threads: self.args.threads.unwrap_or_else(processors).max(1),
             watcher: &terminal,
         };
-        let report = ladder::check(history, &budget);
+        let assessment = Assessment::of(recording, &budget);
         terminal.clear();
         if let Some(required) = self.args.require {
-            self.ending = self.ending.max(match report.decided(required) {
+            if let Requirement::Guarantee(guarantee) = required
+                && assessment.guarantee(guarantee).is_none()
+            {
+                eprintln!("{}: {} does not apply to {}", history.name, guarantee.name(), recording.read_as());
+            }
+            self.ending = self.ending.max(match assessment.decided(required) {
                 Some(true) => Ending::Holds,
                 Some(false) => Ending::Fails,
                 None => Ending::Unknown,
@@ -268,19 +296,19 @@ impl Run<'_> {
         }
         let mut out = std::io::stdout().lock();
         if self.args.json {
-            writeln!(out, "{}", json::line(history, &report))?;
+            writeln!(out, "{}", json::assessment_line(&assessment))?;
         } else {
-            write!(out, "{}", table(history, &report))?;
+            write!(out, "{}", table::table(&assessment))?;
         }
         if self.args.explain
-            && let Some(words) = explanation(history, &report)
+            && let Some(words) = assessment.explanation(self.args.require)
         {
             // With --json, standard output has JSON only.
             if self.args.json { eprintln!("{words}") } else { writeln!(out, "\n{words}")? }
         }
         if let Some(page) = &self.args.html {
             let page = numbered(page, self.checked);
-            std::fs::write(&page, html::page(history, &report))
+            std::fs::write(&page, html::page(history, &assessment.report))
                 .with_context(|| format!("cannot write {}", page.display()))?;
         }
         Ok(())
@@ -302,97 +330,8 @@ fn numbered(page: &Path, number: usize) -> PathBuf {
     page.with_file_name(format!("{stem}-{number}{extension}"))
 }
 
-/// Why the next level above the strongest one that holds fails.
-fn explanation(history: &History, report: &Report) -> Option<String> {
-    if is_transactional(history.model) {
-        return transactions::next(report).map(|finding| explain::explain(history, finding));
-    }
-    let strongest = report.strongest().unwrap_or(Level::Eventual);
-    let failing = |finding: &&synod_check::verdict::Finding| matches!(finding.verdict, Verdict::Violated(_));
-    let above = report.findings.iter().rev().filter(|finding| finding.level < strongest).find(failing);
-    let next = above.or_else(|| report.findings.iter().find(failing))?;
-    Some(explain::explain(history, next))
-}
-
-/// The table for people.
-fn table(history: &History, report: &Report) -> String {
-    use std::fmt::Write;
-    let mut out = String::new();
-    let keys = if report.keys.is_empty() { String::new() } else { format!(", {} keys", history.keys.len()) };
-    let processes = history.processes.len();
-    let Report { name, operations, model, format, .. } = report;
-    // Writing to a string cannot fail.
-    let _ = writeln!(out, "{name}: {}", explain::in_brief(history, report));
-    let unanswered = reading::unanswered(history);
-    let _ = writeln!(
-        out,
-        "  {operations} operations of {processes} processes{keys}, {unanswered} without an answer ({model}, from {format})"
-    );
-    let _ = writeln!(out, "  read as: {}; --model says otherwise", reading::read_as(history));
-    let mut said = String::new();
-    let of_transactions = is_transactional(history.model);
-    let shown = |level: Level| !of_transactions || Level::TRANSACTIONS.contains(&level);
-    let width = if of_transactions { 36 } else { 28 };
-    for finding in report.findings.iter().filter(|finding| shown(finding.level)) {
-        let (answer, note) = match &finding.verdict {
-            Verdict::Holds(_) => ("yes", String::new()),
-            Verdict::Violated(evidence) => ("no", explain::headline(history, finding.level, evidence)),
-            Verdict::Unknown(exhausted) => {
-                ("unknown", format!("{}: {}", exhausted.limit.name(), exhausted.progress))
-            }
-        };
-        let time = finding.elapsed.as_secs_f64() * 1e3;
-        let title = match finding.level {
-            level if of_transactions => transactions::branch(level, history),
-            level => level.title().to_string(),
-        };
-        let _ = writeln!(out, "  {title:<width$} {answer:<8} {time:>9.1} ms  {}", finding.algorithm);
-        // The same violation often excludes several levels: it is shown once.
-        if !note.is_empty() && note != said && !finding.algorithm.starts_with("implied") {
-            let _ = writeln!(out, "  {:<width$} {note}", "");
-            said = note;
-        }
-    }
-    for finding in &report.watch {
-        let (answer, note) = match &finding.verdict {
-            Verdict::Violated(evidence) => ("no", &*evidence.reason),
-            Verdict::Holds(_) => ("yes", ""),
-            Verdict::Unknown(exhausted) => ("unknown", &*exhausted.progress),
-        };
-        let _ = writeln!(out, "  watch: {:<21} {answer:<8} {note}", finding.guarantee);
-    }
-    for key in report.keys.iter().filter(|key| key.strongest() != report.strongest()).take(KEYS_SHOWN_MAX) {
-        let strongest = key.strongest().map_or("none", Level::title);
-        let _ = writeln!(out, "  key {}: {strongest} ({} operations)", history.key(key.key), key.operations);
-    }
-    if let Some(staleness) = &report.staleness {
-        let (fresh, stale, oldest) = (staleness.fresh, staleness.stale, staleness.oldest);
-        let _ = writeln!(out, "  reads: {fresh} fresh, {stale} stale, the oldest by {oldest} ticks");
-    }
-    for warning in &report.warnings {
-        let times =
-            if warning.count > 1 { format!(" (and {} more)", warning.count - 1) } else { String::new() };
-        let line = if warning.line > 0 { format!("line {}: ", warning.line) } else { String::new() };
-        let _ = writeln!(out, "  warning: {line}{}{times}", warning.message);
-    }
-    // Transactional levels are partially ordered, so several may be the strongest.
-    let strongest = if of_transactions { report.maximal() } else { report.strongest().into_iter().collect() };
-    let titles: Vec<&str> = strongest.into_iter().map(|level| level.title_in(history.model)).collect();
-    let is_undecided = report.findings.iter().any(|finding| finding.verdict.decided().is_none());
-    let strongest = match titles.is_empty() {
-        false => titles.join(", "),
-        true if is_undecided => "unknown".to_owned(),
-        true => "none".to_owned(),
-    };
-    let _ = writeln!(out, "  strongest level: {strongest}");
-    out
-}
-
 /// Memory of the command without any search state; the limit applies to the whole.
 const OWN_BYTES: usize = 12 << 20;
-
-/// Keys named in the table.
-const KEYS_SHOWN_MAX: usize = 10;
 
 /// A clock, and a progress line if standard error is a terminal.
 struct Terminal {

@@ -98,3 +98,26 @@ fn a_simulated_run_leaves_a_history() {
         assert!(judged.status.success(), "{protocol}: {}", text(&judged.stdout));
     }
 }
+
+/// `--require` takes the guarantees of workloads, and `--map` the user's names for operations.
+#[test]
+fn guarantees_are_required_by_name() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("ids.jsonl").display().to_string();
+    let line =
+        |process: u32| format!(r#"{{"process":{process},"f":"mint","value":"a","start":0.5,"end":1.5}}"#);
+    std::fs::write(&path, [line(0), line(1)].join("\n")).expect("a file");
+    let require = |name: &str| check(&["--map", "mint=generate", "--require", name, "--explain", &path]);
+    let duplicate = require("unique-ids");
+    assert_eq!(duplicate.status.code(), Some(1));
+    let sentence = "Violates unique IDs: process 0 and process 1 both generated the ID \"a\".";
+    assert!(text(&duplicate.stdout).contains(sentence), "{}", text(&duplicate.stdout));
+    let other = require("bank");
+    assert_eq!(other.status.code(), Some(3));
+    assert!(text(&other.stderr).contains("bank does not apply to a generator of unique IDs"));
+    assert!(
+        text(&check(&["--map", "mint=forge", &path]).stderr).contains("\"forge\" is not a known operation")
+    );
+    let registers = check(&["--require", "serializable", &example("stale-read.edn")]);
+    assert!(registers.status.success() && text(&registers.stdout).contains("initial value: nil (assumed"));
+}

@@ -93,7 +93,9 @@ pub fn in_brief(history: &History, report: &Report) -> String {
 /// ```
 pub fn headline(history: &History, level: Level, evidence: &Evidence) -> String {
     // Judged object by object, or by transactions, the evidence comes with a sentence made for it.
-    if is_transactional(history.model) {
+    let of_final_reads =
+        level == Level::Eventual && matches!(history.model, ModelKind::Set | ModelKind::Counter);
+    if is_transactional(history.model) || of_final_reads {
         return evidence.reason.clone();
     }
     if level == Level::Linearizable

@@ -6,7 +6,8 @@
 
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
-use super::function::Function;
+use super::function::{Function, Mapping};
+use super::logs;
 use super::said::Said;
 use super::survey::Survey;
 use crate::builder::Builder;
@@ -18,6 +19,7 @@ const WHAT: &str = "accesses [[f key value] ..], with f one of r, w, append";
 fn of_form(
     builder: &mut Builder,
     survey: &mut Survey,
+    mapping: &Mapping,
     value: &Form<'_>,
     text: &str,
 ) -> Result<Box<[Access]>, Malformed> {
@@ -25,14 +27,15 @@ fn of_form(
     accesses
         .iter()
         .map(|access| {
+            let name = access.seq().and_then(|parts| parts.first()?.name()).map(|name| mapping.access(name));
             let (f, key, value) = match access.seq() {
                 Some([f, key, value]) => (f, key, Some(value)),
-                Some([f, key]) if matches!(f.name(), Some("r" | "read")) => (f, key, None),
+                Some([f, key]) if matches!(name, Some("r" | "read")) => (f, key, None),
                 _ => return Err(access.expected(WHAT)),
             };
             let key = builder.key(datum(key));
             let mut whole = |form: &Form<'_>| Said::of(builder, form, text).into_value(builder);
-            let kind = match (f.name(), value) {
+            let kind = match (name, value) {
                 (Some("r" | "read"), None) => AccessKind::Read(None),
                 (Some("r" | "read"), Some(value)) => match &value.kind {
                     Kind::Nil => AccessKind::Read(None),
@@ -50,7 +53,11 @@ fn of_form(
                     survey.appends = true;
                     AccessKind::Append(whole(value))
                 }
-                _ => return Err(f.expected("r, w or append")),
+                _ => {
+                    return Err(
+                        f.expected("r, w or append; --map NAME=read, write or append declares another name")
+                    );
+                }
             };
             Ok(Access { key, kind })
         })
@@ -62,6 +69,7 @@ fn of_form(
 pub(super) fn value_of(
     builder: &mut Builder,
     survey: &mut Survey,
+    mapping: &Mapping,
     function: Function,
     value: &Form<'_>,
     text: &str,
@@ -70,12 +78,18 @@ pub(super) fn value_of(
         return Ok(Said::One(Value::NIL));
     }
     match function {
-        Function::Txn => Ok(Said::Accesses(of_form(builder, survey, value, text)?)),
+        Function::Send | Function::Dequeue | Function::Txn
+            if function == Function::Send || logs::is_steps(value) =>
+        {
+            survey.log = true;
+            Ok(Said::Steps(logs::steps(builder, value, text)?))
+        }
+        Function::Txn => Ok(Said::Accesses(of_form(builder, survey, mapping, value, text)?)),
         Function::Transfer => {
             let what = "{from, to, amount} for transfer";
             let part = |name: &str| value.get(name).ok_or_else(|| value.expected(what));
             let amount = part("amount")?.int().ok_or_else(|| value.expected("a whole number as amount"))?;
-            let (from, to) = (datum(part("from")?), datum(part("to")?));
+            let (from, to) = (key_name(datum(part("from")?)), key_name(datum(part("to")?)));
             let transfer = Transfer { from: builder.key(from), to: builder.key(to), amount };
             Ok(Said::Transfer(Box::new(transfer)))
         }
@@ -84,6 +98,16 @@ pub(super) fn value_of(
             Err(value.expected("two values [expected new] for cas"))
         }
         _ => Ok(Said::of(builder, value, text)),
+    }
+}
+
+/// The name of an account or a log. These are also keys of maps, which JSON can only write as strings, so `"7"` is 7.
+pub(super) fn key_name(name: Datum) -> Datum {
+    match &name {
+        Datum::Text(text) => {
+            text.parse().ok().filter(|number: &i64| number.to_string() == **text).map_or(name, Datum::Int)
+        }
+        _ => name,
     }
 }
 
@@ -142,10 +166,11 @@ pub(super) fn answered(accesses: &mut [Access], model: ModelKind) {
 }
 
 /// Transactions of one access each are plain operations on registers, which more checkers understand.
-pub(super) fn as_registers(history: &mut History) {
+/// Returns whether the history was converted.
+pub(super) fn as_registers(history: &mut History) -> bool {
     let one = |operation: &Operation| matches!(&operation.call, Call::Txn(accesses) if accesses.len() == 1);
     if history.operations.is_empty() || !history.operations.iter().all(one) {
-        return;
+        return false;
     }
     history.model = ModelKind::Register;
     for operation in &mut history.operations {
@@ -168,4 +193,5 @@ pub(super) fn as_registers(history: &mut History) {
             operation.outcome = Outcome::Ok(reply);
         }
     }
+    true
 }

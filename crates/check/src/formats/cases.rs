@@ -11,15 +11,16 @@ use super::form::{Notation, datum, parse};
 use super::lines::{self, Lines};
 use super::options::{Format, How};
 use super::split::{Piece, Splitter};
+use crate::assessment::Recording;
 use crate::builder::Builder;
-use crate::history::{Datum, History, ModelKind};
+use crate::history::ModelKind;
 
 /// Reads the histories of an input one by one.
 pub(super) fn read(
     input: impl BufRead,
     name: &str,
     how: &How<'_>,
-    sink: &mut dyn FnMut(History),
+    sink: &mut dyn FnMut(Recording),
 ) -> Result<(), ImportError> {
     let format = Format::Cases.name();
     let mut splitter = Splitter::new(input, Notation::Json, format);
@@ -34,7 +35,7 @@ pub(super) fn read(
     Ok(())
 }
 
-fn case(piece: &Piece<'_>, file: &str, how: &How<'_>) -> Result<History, ImportError> {
+fn case(piece: &Piece<'_>, file: &str, how: &How<'_>) -> Result<Recording, ImportError> {
     let fail = |malformed| piece.error(how.format, malformed);
     let form = parse(piece.text, Notation::Json).map_err(fail)?;
     let name = match (form.get_some("name"), form.get_some("id")) {
@@ -45,7 +46,7 @@ fn case(piece: &Piece<'_>, file: &str, how: &How<'_>) -> Result<History, ImportE
     let operations =
         form.get("ops").ok_or_else(|| fail(form.expected("\"ops\": the operations of the history")))?;
     let operations = operations.seq().ok_or_else(|| fail(operations.expected("an array of operations")))?;
-    let mut lines = Lines::new(Builder::new(name, Format::Cases.name(), ModelKind::Register));
+    let mut lines = Lines::new(Builder::new(name, Format::Cases.name(), ModelKind::Register), how.mapping);
     let (mut at, mut line) = (0, piece.place.line);
     for operation in operations {
         let next = operation.at as usize;
@@ -56,6 +57,6 @@ fn case(piece: &Piece<'_>, file: &str, how: &How<'_>) -> Result<History, ImportE
     if let Some(model) = form.get_some("model") {
         lines.model = Some(lines::model(model).map_err(fail)?);
     }
-    let initial = form.get_some("initial_value").or_else(|| form.get_some("initial")).map(datum);
-    lines.finish(how, Some(initial.unwrap_or(Datum::Nil)))
+    lines.initial = form.get("initial_value").or_else(|| form.get("initial")).map(datum);
+    lines.finish(how)
 }

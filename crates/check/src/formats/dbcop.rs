@@ -2,16 +2,17 @@
 //!
 //! `{"params": .., "data": [[{"events": [{"write": true, "variable": 0, "value": 1, "success": true}],
 //! "success": true}]]}`, or with events as `{"Write": {"variable": 0, "version": 1}}` in newer versions, which
-//! also write the sessions alone, and as text ([`super::dbcop_text`]). The initial value of variables is 0, or
-//! none if a read shows that. A transaction of one event is a plain operation; if all are, the history is one
-//! of registers.
+//! also write the sessions alone, and as text ([`super::dbcop_text`]). A transaction of one event is a plain
+//! operation; if all are, the history is one of registers.
 
 use std::io::BufRead;
 
 use super::error::{ImportError, Place};
 use super::form::{Form, Malformed, Notation, datum, parse};
+use super::initial;
 use super::options::{Format, Options};
 use super::split::Splitter;
+use crate::assessment::{Recording, Workload};
 use crate::builder::Builder;
 use crate::history::*;
 
@@ -20,7 +21,7 @@ pub(super) fn read(
     input: impl BufRead,
     name: &str,
     options: &Options,
-    sink: &mut dyn FnMut(History),
+    sink: &mut dyn FnMut(Recording),
 ) -> Result<(), ImportError> {
     let format = Format::Dbcop.name();
     let mut splitter = Splitter::new(input, Notation::Json, format);
@@ -60,8 +61,6 @@ pub(super) struct Sessions {
     sessions: i64,
     count: i64,
     several: bool,
-    /// A read returned no value, or 0 was written: then 0 is not the initial value.
-    from_nothing: bool,
 }
 
 impl Sessions {
@@ -69,7 +68,7 @@ impl Sessions {
     pub(super) fn new(name: &str, format: &'static str) -> Sessions {
         let mut builder = Builder::new(name, format, ModelKind::TxnRegister);
         builder.history_mut().clock = Clock::PerProcess;
-        Sessions { builder, sessions: 0, count: 0, several: false, from_nothing: false }
+        Sessions { builder, sessions: 0, count: 0, several: false }
     }
 
     /// How many transactions there are.
@@ -79,9 +78,13 @@ impl Sessions {
 
     /// The next transactions are another session's.
     pub(super) fn begin(&mut self) -> Process {
-        let process = self.builder.process(Datum::Int(self.sessions));
         self.sessions += 1;
-        process
+        self.numbered(self.sessions - 1)
+    }
+
+    /// The session with this number.
+    pub(super) fn numbered(&mut self, session: i64) -> Process {
+        self.builder.process(Datum::Int(session))
     }
 
     /// The next transaction of a session.
@@ -105,8 +108,6 @@ impl Sessions {
     /// An access to a variable; a read of `None` found it as it was at first.
     pub(super) fn access(&mut self, variable: Datum, write: bool, value: Option<Datum>) -> Access {
         let key = self.builder.key(variable);
-        let zero = value == Some(Datum::Int(0));
-        self.from_nothing |= if write { zero } else { value.is_none() };
         let value = self.builder.value(value.unwrap_or(Datum::Nil));
         Access { key, kind: if write { AccessKind::Write(value) } else { AccessKind::Read(Some(value)) } }
     }
@@ -148,17 +149,18 @@ impl Sessions {
     }
 
     /// The history.
-    pub(super) fn finish(mut self, options: &Options) -> History {
-        let (several, from_nothing) = (self.several, self.from_nothing);
-        let initial = if from_nothing { Datum::Nil } else { Datum::Int(0) };
-        let initial = self.builder.value(options.initial.clone().unwrap_or(initial));
+    pub(super) fn finish(mut self, options: &Options) -> Recording {
+        let declared = self.builder.value(options.initial.clone().unwrap_or(Datum::Nil));
         let history = self.builder.history_mut();
-        history.initial = initial;
-        if !several && options.model.is_none_or(|model| model == ModelKind::Register) {
+        history.initial = declared;
+        let mut workload = Workload::Model;
+        if !self.several && options.model.is_none_or(|model| model == ModelKind::Register) {
             history.operations.iter_mut().for_each(single);
             history.model = ModelKind::Register;
+            workload = Workload::SingleAccess;
         }
-        self.builder.finish()
+        initial::choose(&mut self.builder, options.initial.as_ref(), None);
+        Recording { workload, initial_declared: options.initial.is_some(), ..self.builder.finish().into() }
     }
 }
 

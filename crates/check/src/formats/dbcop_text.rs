@@ -10,7 +10,8 @@ use super::dbcop::Sessions;
 use super::encoding::NOT_UTF8;
 use super::error::{ImportError, Place};
 use super::options::{Format, OPERATIONS_MAX, Options};
-use crate::history::{Access, Datum, History};
+use crate::assessment::Recording;
+use crate::history::{Access, Datum};
 
 /// Whether an input begins as such a text does.
 pub(super) fn is(head: &[u8]) -> bool {
@@ -38,7 +39,7 @@ fn split(event: &str) -> Option<(&str, bool, &str)> {
 }
 
 /// Reads the whole input as one history.
-pub(super) fn read(mut input: impl BufRead, name: &str, options: &Options) -> Result<History, ImportError> {
+pub(super) fn read(mut input: impl BufRead, name: &str, options: &Options) -> Result<Recording, ImportError> {
     let format = Format::Dbcop.name();
     let mut sessions = Sessions::new(name, format);
     let mut process = sessions.begin();

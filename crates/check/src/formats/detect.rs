@@ -2,7 +2,7 @@
 
 use super::error::{ImportError, Place};
 use super::options::Format;
-use super::{dbcop_text, jepsen_log};
+use super::{dbcop_text, jepsen_log, plume};
 
 /// How much of an input is looked at to tell its format.
 pub(super) const HEAD_BYTES: usize = 64 << 10;
@@ -18,7 +18,10 @@ pub fn detect(head: &[u8]) -> Result<Format, ImportError> {
     }
     if let Some(at) = head.iter().position(|byte| *byte == 0) {
         head[..at].iter().for_each(|byte| place.pass(*byte));
-        return fail(place, "a history as text, but the input is binary");
+        return fail(
+            place,
+            "a history as text or gzip, but the input is binary; unpack other archives first",
+        );
     }
     // Skip space and EDN comments.
     let mut commented = false;
@@ -51,7 +54,7 @@ pub fn detect(head: &[u8]) -> Result<Format, ImportError> {
     let what = "a history: EDN or JSON operations ('{', '[', '('), or lines of a Jepsen log or history.txt (0  :invoke  :read  nil)";
     match rest[0] {
         b'(' | b'#' => Ok(Format::Edn),
-        _ if dbcop_text::is(rest) => Ok(Format::Dbcop),
+        _ if dbcop_text::is(rest) || plume::is(rest) => Ok(Format::Dbcop),
         b'{' | b'[' => detect_in_brackets(rest),
         _ if is_log(rest) => Ok(Format::JepsenLog),
         _ => fail(place, what),

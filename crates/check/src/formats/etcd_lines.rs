@@ -6,6 +6,7 @@
 
 use super::fields;
 use super::form::{Form, Malformed, datum};
+use super::times::Times;
 use crate::builder::Builder;
 use crate::etcd::*;
 use crate::history::{Datum, Key, Value};
@@ -202,7 +203,12 @@ pub(super) fn reply(builder: &mut Builder, form: &Form<'_>, request: &Request) -
 }
 
 /// A recorded watch stream.
-pub(super) fn watch(builder: &mut Builder, form: &Form<'_>, line: u32) -> Result<(), Malformed> {
+pub(super) fn watch(
+    builder: &mut Builder,
+    times: Times,
+    form: &Form<'_>,
+    line: u32,
+) -> Result<(), Malformed> {
     let request = form.get("watch").ok_or_else(|| form.expected("\"watch\""))?;
     let stream = WatchStream {
         client: number(request, "client", 0)?,
@@ -221,7 +227,7 @@ pub(super) fn watch(builder: &mut Builder, form: &Form<'_>, line: u32) -> Result
         },
         responses: list(form, "responses")?
             .iter()
-            .map(|form| response(builder, form))
+            .map(|form| response(builder, times, form))
             .collect::<Result<_, _>>()?,
         line,
     };
@@ -229,13 +235,13 @@ pub(super) fn watch(builder: &mut Builder, form: &Form<'_>, line: u32) -> Result
     Ok(())
 }
 
-fn response(builder: &mut Builder, form: &Form<'_>) -> Result<WatchResponse, Malformed> {
+fn response(builder: &mut Builder, times: Times, form: &Form<'_>) -> Result<WatchResponse, Malformed> {
     let progress = flag(form, "progress")?.unwrap_or(false);
     Ok(WatchResponse {
         events: list(form, "events")?.iter().map(|form| event(builder, form)).collect::<Result<_, _>>()?,
         revision: number(form, "revision", 0)?,
         kind: if progress { ResponseKind::Progress } else { ResponseKind::Events },
-        time: number(form, "time", 0)?,
+        time: form.get_some("time").map_or(Ok(0), |time| times.ticks(time, "time"))?,
         error: form.get_some("error").map(|error| datum(error).to_string().into()).unwrap_or_default(),
     })
 }

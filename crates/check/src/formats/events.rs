@@ -13,11 +13,13 @@ use super::accesses;
 use super::error::{ImportError, Place};
 use super::fields::{EVENT, Fields};
 use super::form::{Form, Malformed, Notation, datum};
-use super::function::Function;
+use super::function::{Function, Mapping};
 use super::options::{Format, How, OPERATIONS_MAX};
 use super::pipeline::for_each_form;
 use super::said::Said;
 use super::script::{Event, Kind, Script};
+use super::times::Times;
+use crate::assessment::Recording;
 use crate::builder::Builder;
 use crate::history::*;
 
@@ -27,12 +29,12 @@ pub(super) fn read(
     notation: Notation,
     name: &str,
     how: &How<'_>,
-) -> Result<History, ImportError> {
+) -> Result<Recording, ImportError> {
     let format = match notation {
         Notation::Edn => Format::Edn.name(),
         Notation::Json => Format::Events.name(),
     };
-    let mut events = Events::new(Builder::new(name, format, ModelKind::Register));
+    let mut events = Events::new(Builder::new(name, format, ModelKind::Register), how.mapping);
     for_each_form(input, notation, format, |piece, form| {
         events
             .event(form, piece.text, piece.place.line)
@@ -47,18 +49,20 @@ pub(super) fn read(
         let place = Place::START;
         return Err(ImportError::new(format, place, "operations, but there are none"));
     }
-    events.script.finish(notation == Notation::Edn, how)
+    events.script.finish(how)
 }
 
 /// Takes events one by one.
-struct Events {
+struct Events<'a> {
     script: Script,
     fields: Fields,
+    mapping: &'a Mapping,
+    times: Times,
 }
 
-impl Events {
-    fn new(builder: Builder) -> Events {
-        Events { script: Script::new(builder), fields: Fields::new(&EVENT) }
+impl<'a> Events<'a> {
+    fn new(builder: Builder, mapping: &'a Mapping) -> Events<'a> {
+        Events { script: Script::new(builder), fields: Fields::new(&EVENT), mapping, times: Times::default() }
     }
 
     /// One event, a form of `text`.
@@ -84,11 +88,12 @@ impl Events {
             Some(f) => {
                 let name =
                     f.name().ok_or_else(|| f.expected("the name of a function (read, write, cas, ..)"))?;
-                Function::by_name(name).ok_or_else(|| {
-                    f.expected(format!("a known function instead of {name:?}: {}", Function::KNOWN))
-                })?
+                self.mapping.function(name).map_err(|expected| f.expected(expected))?
             }
         };
+        if function == Function::Ignore {
+            return Ok(());
+        }
         let value = map.get("value");
         if value.is_none() && map.get_some("f").is_none() {
             return Err(map.expected("an operation with f or value"));
@@ -97,16 +102,29 @@ impl Events {
             // What became of the others says the type alone; their values may be anything, also an error.
             _ if matches!(kind, Kind::Fail | Kind::Info) && self.script.has_calls() => Said::Nothing,
             None => Said::Nothing,
-            Some(value) => {
-                accesses::value_of(&mut self.script.builder, &mut self.script.survey, function, value, text)?
-            }
+            Some(value) => accesses::value_of(
+                &mut self.script.builder,
+                &mut self.script.survey,
+                self.mapping,
+                function,
+                value,
+                text,
+            )?,
         };
         let builder = &mut self.script.builder;
         let key = map.get_some("key").map(|key| builder.key(datum(key)));
         let process = process.map(|process| builder.process(datum(process)));
         let id = map.get("index").and_then(Form::whole).and_then(|index| u64::try_from(index).ok());
-        let time = map.get("time").and_then(Form::whole);
-        let event = Event { process, kind, function, key, said, time, id, line };
+        let time = map.get("time");
+        if let Some(factor) = time.and_then(|time| self.times.rescale(time)) {
+            self.script.scale_times(factor);
+        }
+        // The order of the events is enough, so a time in another notation is not an error.
+        let time = time.and_then(|time| self.times.ticks(time, "time").ok());
+        let is_final = kind == Kind::Invoke
+            && function == Function::Read
+            && map.get("final?").and_then(Form::bool) == Some(true);
+        let event = Event { process, kind, function, key, said, time, id, line, is_final };
         self.script.push(event).map_err(|expected| map.expected(expected))
     }
 }

@@ -28,12 +28,18 @@ pub(super) enum Function {
     Transfer,
     Txn,
     Etcd,
+    Echo,
+    Send,
+    Assign,
+    Subscribe,
+    /// An operation that has no effect on the verdict and is skipped.
+    Ignore,
 }
 
 use Function::*;
 
 /// Every name; the first of each function is the one that messages use.
-const NAMES: [(Function, &str); 55] = [
+const NAMES: [(Function, &str); 62] = [
     (Read, "read"),
     (Read, "r"),
     (Read, "get"),
@@ -83,6 +89,13 @@ const NAMES: [(Function, &str); 55] = [
     (Txn, "txn"),
     (Txn, "transaction"),
     (Etcd, "request"),
+    (Echo, "echo"),
+    (Send, "send"),
+    (Assign, "assign"),
+    (Subscribe, "subscribe"),
+    (Ignore, "ignore"),
+    (Ignore, "crash"),
+    (Ignore, "debug-topic-partitions"),
     // Spellings that only differ in the mark between words.
     (Read, "final_read"),
     (Cas, "compare_and_set"),
@@ -94,7 +107,7 @@ const NAMES: [(Function, &str); 55] = [
 
 impl Function {
     /// The function of that name, in capitals or not.
-    pub(super) fn by_name(name: &str) -> Option<Function> {
+    fn by_name(name: &str) -> Option<Function> {
         let same = |known: &&(Function, &str)| known.1.eq_ignore_ascii_case(name);
         NAMES.iter().find(same).map(|(function, _)| *function).filter(|function| *function != Etcd)
     }
@@ -105,13 +118,16 @@ impl Function {
     }
 
     /// All names that are known, for messages.
-    pub(super) const KNOWN: &'static str = "read, write, cas, delete, append, add, remove, generate, increment, decrement, enqueue, dequeue, \
-         drain, push, pop, insert, delete-min, acquire, release, transfer or txn";
+    const KNOWN: &'static str = "read, write, cas, delete, append, add, remove, generate, increment, decrement, enqueue, dequeue, \
+         drain, push, pop, insert, delete-min, acquire, release, transfer, txn, send, poll, assign, subscribe, echo or ignore";
 
     /// Whether its call contains at most a key, and no value.
     pub(super) fn asks(self) -> bool {
         matches!(self, Read | Generate | Dequeue | Drain | Pop | TakeMin | Acquire | Release)
     }
+
+    /// The operations on a log; `poll` is a name of `Dequeue`.
+    pub(super) const OF_LOG: &'static [Function] = &[Send, Dequeue, Assign, Subscribe, Txn];
 
     /// What a model's operations are. Reads are possible everywhere.
     pub(super) fn of(model: ModelKind) -> &'static [Function] {
@@ -130,5 +146,47 @@ impl Function {
             ModelKind::TxnRegister => &[Read, Write, Append, Txn],
             ModelKind::Bank => &[Read, Transfer],
         }
+    }
+}
+
+/// The user's names for operations, each with the known operation that it stands for.
+#[derive(Clone, Debug, Default)]
+pub struct Mapping {
+    names: Vec<(String, Function)>,
+}
+
+/// The target of a mapping is not a known operation.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not a known operation; use {known}", known = Function::KNOWN)]
+pub struct MappingError(String);
+
+impl Mapping {
+    /// Reads the operation `name` as `operation`, or skips it if that is `ignore`. Case and a leading colon do not
+    /// matter. A mapped name takes precedence over a built-in one.
+    pub fn insert(&mut self, name: &str, operation: &str) -> Result<(), MappingError> {
+        let bare = |name: &str| name.trim().trim_start_matches(':').to_string();
+        let function = Function::by_name(&bare(operation)).ok_or_else(|| MappingError(operation.into()))?;
+        self.names.insert(0, (bare(name), function));
+        Ok(())
+    }
+
+    fn mapped(&self, name: &str) -> Option<Function> {
+        self.names.iter().find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, function)| *function)
+    }
+
+    /// The function of an operation; the error says what was expected.
+    pub(super) fn function(&self, name: &str) -> Result<Function, String> {
+        self.mapped(name).or_else(|| Function::by_name(name)).ok_or_else(|| {
+            format!(
+                "a known function instead of {name:?}; if it is your name for one (such as :read, :write or :cas), \
+                 pass --map {name}=FUNCTION. Known functions: {}",
+                Function::KNOWN
+            )
+        })
+    }
+
+    /// The known name for an access of a transaction.
+    pub(super) fn access<'a>(&self, name: &'a str) -> &'a str {
+        self.mapped(name).map_or(name, |function| function.name())
     }
 }

@@ -6,7 +6,7 @@
 //! spreadsheet that saved the table puts commas or semicolons there, and quotes around values.
 //!
 //! The logs of etcd that Porcupine is measured with come in this form. A read that timed out failed; a write
-//! that timed out is unknown; the register begins with nil, which is a value like any other here.
+//! that timed out is unknown.
 
 use std::io::{BufRead, Read};
 
@@ -14,10 +14,11 @@ use super::accesses;
 use super::encoding::NOT_UTF8;
 use super::error::{ImportError, Place};
 use super::form::{Notation, parse_first};
-use super::function::Function;
+use super::function::{Function, Mapping};
 use super::options::{Format, How, OPERATIONS_MAX};
 use super::said::Said;
 use super::script::{Event, Kind, Script};
+use crate::assessment::Recording;
 use crate::builder::Builder;
 use crate::history::*;
 
@@ -27,7 +28,7 @@ const NAME: &str = "jepsen-log";
 const LINE_BYTES_MAX: u64 = 64 << 20;
 
 /// Reads a whole log as one history.
-pub(super) fn read(mut input: impl BufRead, name: &str, how: &How<'_>) -> Result<History, ImportError> {
+pub(super) fn read(mut input: impl BufRead, name: &str, how: &How<'_>) -> Result<Recording, ImportError> {
     debug_assert_eq!(NAME, Format::JepsenLog.name());
     let mut script = Script::new(Builder::new(name, NAME, ModelKind::Register));
     let mut line = Vec::new();
@@ -53,7 +54,7 @@ pub(super) fn read(mut input: impl BufRead, name: &str, how: &How<'_>) -> Result
             }
         };
         if let Some(cells) = Cells::of(text) {
-            event(&mut script, text, &cells, number)?;
+            event(&mut script, how.mapping, text, &cells, number)?;
         } else if let Some(at) = text.find("jepsen.util").filter(|_| text.starts_with("INFO")) {
             // The place of an event with something else in it.
             unlike(text, at + "jepsen.util".len(), number)?;
@@ -69,7 +70,7 @@ pub(super) fn read(mut input: impl BufRead, name: &str, how: &How<'_>) -> Result
             "events such as '0  :invoke  :read  nil', but there are none",
         ));
     }
-    script.finish(false, how)
+    script.finish(how)
 }
 
 /// Whether a line is an event.
@@ -157,7 +158,13 @@ impl Cells {
     }
 }
 
-fn event(script: &mut Script, text: &str, cells: &Cells, line: u32) -> Result<(), ImportError> {
+fn event(
+    script: &mut Script,
+    mapping: &Mapping,
+    text: &str,
+    cells: &Cells,
+    line: u32,
+) -> Result<(), ImportError> {
     let fail = |at: usize, expected: &str| {
         ImportError::new(NAME, Place { line, column: at as u32 + 1 }, expected.to_string())
     };
@@ -169,13 +176,10 @@ fn event(script: &mut Script, text: &str, cells: &Cells, line: u32) -> Result<()
     let process = script.builder.process(Datum::Int(process));
     let Some(kind) = Kind::by_name(&text[cells.kind.start + 1..cells.kind.end]) else { return Ok(()) };
     let name = &text[cells.function.start + 1..cells.function.end];
-    let function = Function::by_name(name).ok_or_else(|| {
-        let known = Function::KNOWN;
-        fail(
-            cells.function.start,
-            &format!("a known function (:read, :write or :cas; {known}) instead of :{name}"),
-        )
-    })?;
+    let function = mapping.function(name).map_err(|expected| fail(cells.function.start, &expected))?;
+    if function == Function::Ignore {
+        return Ok(());
+    }
     let said = match kind {
         // What was wrong stands where the value was.
         Kind::Fail | Kind::Info => Said::Nothing,
@@ -189,12 +193,13 @@ fn event(script: &mut Script, text: &str, cells: &Cells, line: u32) -> Result<()
                 };
                 let form = parse_first(&value, Notation::Edn).map_err(wrong)?;
                 let (builder, survey) = (&mut script.builder, &mut script.survey);
-                accesses::value_of(builder, survey, function, &form, &value).map_err(wrong)?
+                accesses::value_of(builder, survey, mapping, function, &form, &value).map_err(wrong)?
             }
         }
     };
     let process = Some(process);
-    let event = Event { process, kind, function, key: None, said, time: None, id: None, line };
+    let event =
+        Event { process, kind, function, key: None, said, time: None, id: None, line, is_final: false };
     script.push(event).map_err(|expected| fail(0, expected))
 }
 

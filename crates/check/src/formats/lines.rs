@@ -15,20 +15,22 @@ use std::io::BufRead;
 use super::error::{Expected, ImportError, Place};
 use super::fields::{self, Fields};
 use super::form::{Form, Malformed, Notation, datum};
-use super::function::Function;
+use super::function::{Function, Mapping};
 use super::options::{Format, How, OPERATIONS_MAX};
 use super::pipeline::for_each_form;
 use super::reading::{Reading, only_key};
 use super::said::Said;
 use super::survey::{Stage, Survey};
+use super::times::{self, Times};
 use super::{accesses, drains, etcd_lines};
+use crate::assessment::Recording;
 use crate::builder::Builder;
 use crate::history::*;
 
 /// Reads a whole input as one history.
-pub(super) fn read(input: impl BufRead, name: &str, how: &How<'_>) -> Result<History, ImportError> {
+pub(super) fn read(input: impl BufRead, name: &str, how: &How<'_>) -> Result<Recording, ImportError> {
     let format = Format::Synod.name();
-    let mut lines = Lines::new(Builder::new(name, format, ModelKind::Register));
+    let mut lines = Lines::new(Builder::new(name, format, ModelKind::Register), how.mapping);
     let mut count = 0usize;
     for_each_form(input, Notation::Json, format, |piece, form| {
         let fail = |malformed| piece.error(format, malformed);
@@ -41,15 +43,14 @@ pub(super) fn read(input: impl BufRead, name: &str, how: &How<'_>) -> Result<His
             return Err(ImportError::new(format, piece.place, expected));
         }
         if form.get("watch").is_some() {
-            lines.etcd = true;
-            return etcd_lines::watch(&mut lines.builder, form, piece.place.line).map_err(fail);
+            return lines.watch(form, piece.place.line).map_err(fail);
         }
         lines.operation(form, piece.text, piece.place.line).map_err(fail)
     })?;
     if count == 0 {
         return Err(ImportError::new(format, Place::START, "operations, but there are none"));
     }
-    lines.finish(how, None)
+    lines.finish(how)
 }
 
 /// A model's name.
@@ -94,19 +95,21 @@ enum End {
 const PIECE_LINES: usize = 1 << 14;
 
 /// Collects the lines of a history.
-pub(super) struct Lines {
+pub(super) struct Lines<'a> {
     pub(super) builder: Builder,
     survey: Survey,
     fields: Fields,
     pieces: Vec<Vec<OperationLine>>,
     pub(super) model: Option<ModelKind>,
-    initial: Option<Datum>,
+    pub(super) initial: Option<Datum>,
     etcd: bool,
+    mapping: &'a Mapping,
+    times: Times,
 }
 
-impl Lines {
+impl<'a> Lines<'a> {
     /// No lines yet.
-    pub(super) fn new(builder: Builder) -> Lines {
+    pub(super) fn new(builder: Builder, mapping: &'a Mapping) -> Lines<'a> {
         Lines {
             builder,
             survey: Survey::with_named_keys(),
@@ -115,6 +118,8 @@ impl Lines {
             model: None,
             initial: None,
             etcd: false,
+            mapping,
+            times: Times::default(),
         }
     }
 
@@ -142,6 +147,26 @@ impl Lines {
         Ok(())
     }
 
+    /// Multiplies all earlier times if this is the first one with a fraction.
+    fn rescale(&mut self, time: Option<&Form<'_>>) {
+        let Some(factor) = time.and_then(|time| self.times.rescale(time)) else { return };
+        let history = self.builder.history_mut();
+        let lines =
+            self.pieces.iter_mut().flatten().flat_map(|line| [&mut line.invoked, &mut line.completed]);
+        let requests = history.operations.iter_mut().flat_map(|op| [&mut op.invoked, &mut op.completed]);
+        let responses = history.watches.iter_mut().flat_map(|watch| &mut watch.responses);
+        let stored = lines.chain(requests).chain(responses.map(|response| &mut response.time));
+        stored.for_each(|time| times::scale(time, factor));
+    }
+
+    fn watch(&mut self, form: &Form<'_>, line: u32) -> Result<(), Malformed> {
+        self.etcd = true;
+        for response in form.get("responses").and_then(Form::seq).unwrap_or_default() {
+            self.rescale(response.get("time"));
+        }
+        etcd_lines::watch(&mut self.builder, self.times, form, line)
+    }
+
     /// One operation, a form of `text`.
     pub(super) fn operation(&mut self, map: &Form<'_>, text: &str, line: u32) -> Result<(), Malformed> {
         if map.map().is_none() {
@@ -151,14 +176,12 @@ impl Lines {
         let process =
             map.get_some("process").ok_or_else(|| map.expected("an operation with a \"process\""))?;
         let process = self.builder.process(datum(process));
-        let time = |name: &str| match map.get_some(name) {
-            None => Ok(None),
-            Some(form) => {
-                form.whole().map(Some).ok_or_else(|| form.expected(format!("a whole number as \"{name}\"")))
-            }
-        };
-        let invoked = time("start")?.ok_or_else(|| map.expected("an operation with a \"start\""))?;
-        let ended = time("end")?;
+        let (start, end) = (map.get_some("start"), map.get_some("end"));
+        self.rescale(start);
+        self.rescale(end);
+        let start = start.ok_or_else(|| map.expected("an operation with a \"start\""))?;
+        let invoked = self.times.ticks(start, "start")?;
+        let ended = end.map(|end| self.times.ticks(end, "end")).transpose()?;
         let kind = map.get_some("type");
         let end = match (kind.and_then(Form::name), kind, ended) {
             (Some("fail"), _, _) => End::Fail,
@@ -191,13 +214,19 @@ impl Lines {
         }
         let f =
             map.get_some("f").ok_or_else(|| map.expected("an operation with an \"f\" or a \"request\""))?;
-        let function = f.name().and_then(Function::by_name).ok_or_else(|| {
-            let name = f.name().unwrap_or("this");
-            f.expected(format!("a known function instead of {name:?}: {}", Function::KNOWN))
-        })?;
+        let name = f.name().ok_or_else(|| f.expected("the name of a function (read, write, cas, ..)"))?;
+        let function = match self.mapping.function(name).map_err(|expected| f.expected(expected))? {
+            Function::Ignore => return Ok(()),
+            Function::Echo => {
+                return Err(f.expected("invoke and ok events for echo, which has a value in each of them"));
+            }
+            function => function,
+        };
         let said = match map.get("value") {
             None => Said::Nothing,
-            Some(value) => accesses::value_of(&mut self.builder, &mut self.survey, function, value, text)?,
+            Some(value) => {
+                accesses::value_of(&mut self.builder, &mut self.survey, self.mapping, function, value, text)?
+            }
         };
         let needs = matches!(
             function,
@@ -211,6 +240,7 @@ impl Lines {
                 | Function::Insert
                 | Function::Transfer
                 | Function::Txn
+                | Function::Send
         );
         if said == Said::Nothing && needs {
             return Err(map.expected(format!("a value for {}", function.name())));
@@ -252,11 +282,10 @@ impl Lines {
         Ok(())
     }
 
-    /// The history; `initial` is the value that this format begins with if no other is said.
-    pub(super) fn finish(mut self, how: &How<'_>, initial: Option<Datum>) -> Result<History, ImportError> {
-        let initial = how.options.initial.clone().or(self.initial).or(initial);
-        if let Some(initial) = initial {
-            let initial = self.builder.value(initial);
+    /// The history.
+    pub(super) fn finish(mut self, how: &How<'_>) -> Result<Recording, ImportError> {
+        if let Some(initial) = how.options.initial.as_ref().or(self.initial.as_ref()) {
+            let initial = self.builder.value(initial.clone());
             self.builder.history_mut().initial = initial;
         }
         let chosen = how.options.model.or(self.model);
@@ -270,7 +299,7 @@ impl Lines {
                     "a \"request\", as the other operations have",
                 ));
             }
-            return Ok(self.builder.finish());
+            return Ok(self.builder.finish().into());
         }
         let mut reading = Reading::of(&self.survey, chosen, false);
         let mut open = Vec::new();
@@ -280,21 +309,19 @@ impl Lines {
             play(&mut self.builder, &mut reading, line)
                 .map_err(|expected| ImportError::new(how.format, place, expected))?;
         }
-        reading.settle(self.builder.history_mut());
-        let mut history = self.builder.finish();
-        drains::spread(&mut history, &open);
-        Ok(history)
+        let mut recording = reading.finish(self.builder, how, self.initial.as_ref());
+        drains::spread(&mut recording.history, &open);
+        Ok(recording)
     }
 }
 
 /// One operation in the reading that fits all.
 fn play(builder: &mut Builder, reading: &mut Reading, line: OperationLine) -> Result<(), Expected> {
     let OperationLine { process, function, key, said, result, end, invoked, completed, id, line } = line;
-    let answer = function.asks() || function == Function::Txn;
-    let (asked, said) = match (answer, end) {
-        (true, End::Ok) if function == Function::Txn => (said.clone(), said),
+    let (asked, said) = match (function.asks(), end) {
+        (_, End::Ok) if matches!(function, Function::Txn | Function::Send) => (said.clone(), said),
         (true, End::Ok) => (Said::Nothing, said),
-        (true, _) if function != Function::Txn => (Said::Nothing, Said::Nothing),
+        (true, _) => (Said::Nothing, Said::Nothing),
         _ => (said, Said::Nothing),
     };
     let (key, mut call) = reading.call(builder, function, key, asked)?;

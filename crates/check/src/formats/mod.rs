@@ -9,7 +9,9 @@
 //! | `cases` | objects that hold a whole history each, perhaps many in a file | `{"id":0,"initial_value":0,"ops":[..]}` |
 //! | `robustness` | etcd robustness' `operations.json` and `watch.json` | `{"ClientId":1,"Input":{..},"Call":5,"Output":{..},"Return":9}` |
 //! | `dbcop` | dbcop's sessions of transactions | `{"params":{..},"data":[[{"events":[..],"success":true}]]}` |
+//! | `plume` | the text format of PolySI, Plume and IsoVista, a notation of [`Format::Dbcop`] | `r(1,5,0,2)` |
 //!
+//! Any of them may be compressed with gzip.
 //! Inputs are streamed: memory is bounded by the operations themselves, a form's length and [`OPERATIONS_MAX`].
 //! Every error in an input becomes an [`ImportError`] with line, column and what was expected, never a panic.
 
@@ -26,20 +28,26 @@ mod events;
 mod fields;
 pub mod form;
 mod function;
+mod gzip;
+mod initial;
 mod jepsen_log;
 mod late;
 mod lines;
+mod logs;
 mod options;
 mod pipeline;
+mod plume;
 mod reading;
 mod robustness;
 mod said;
 mod script;
 pub mod split;
 mod survey;
+mod times;
 
 use std::io::{BufRead, Read};
 
+use crate::assessment::Recording;
 use crate::history::History;
 use detect::HEAD_BYTES;
 use encoding::{Decoded, Encoding};
@@ -48,12 +56,14 @@ use options::How;
 
 pub use detect::detect;
 pub use error::{ImportError, Place};
+pub use function::{Mapping, MappingError};
 pub use options::{Format, Keys, OPERATIONS_MAX, Options};
 pub use robustness::Robustness;
 
 /// Reads all histories of an input and hands them to `sink` one by one.
 ///
-/// `name` is what to call the first one that brings no name of its own.
+/// `name` is what to call the first one that brings no name of its own. Logs and echo workloads are refused, because
+/// they have no [`ModelKind`](crate::history::ModelKind); [`Reader`] reads them.
 pub fn read(
     input: impl BufRead,
     name: &str,
@@ -65,59 +75,121 @@ pub fn read(
 
 /// The same if the meaning of a pair `[a b]` is known; most histories show it.
 pub fn read_with(
-    mut input: impl BufRead,
+    input: impl BufRead,
     name: &str,
     options: &Options,
     keys: Option<Keys>,
     sink: &mut dyn FnMut(History),
 ) -> Result<(), ImportError> {
-    let mut head = Vec::new();
-    let start = Place::START;
-    let fail = |error: std::io::Error| ImportError::read("unknown", start, &error);
-    input.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut head).map_err(fail)?;
-    let encoding = Encoding::of(&head);
-    if encoding == (Encoding::Utf8 { mark: 0 }) {
-        return read_text(head, input, name, options, keys, sink);
-    }
-    let mut whole = std::io::Cursor::new(head).chain(input);
-    whole.consume(encoding.mark());
-    let mut text: Box<dyn BufRead + '_> = Box::new(Decoded::new(whole, encoding));
-    let mut head = Vec::new();
-    text.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut head).map_err(fail)?;
-    read_text(head, text, name, options, keys, sink)
+    let reader = Reader { options: options.clone(), keys, ..Reader::default() };
+    let mut refused = None;
+    reader.read(input, name, &mut |recording| match recording.has_model() {
+        true => sink(recording.history),
+        false => refused = Some(recording.history.format),
+    })?;
+    refused.map_or(Ok(()), |format| {
+        let expected = "operations of a model; formats::Reader reads logs and echo workloads";
+        Err(ImportError::new(format, Place::START, expected))
+    })
 }
 
-/// Reads the histories of a text in UTF-8, whose beginning is `head`.
-fn read_text(
-    head: Vec<u8>,
-    rest: impl BufRead,
-    name: &str,
-    options: &Options,
-    keys: Option<Keys>,
-    sink: &mut dyn FnMut(History),
-) -> Result<(), ImportError> {
-    let format = match options.format {
-        Some(format) => format,
-        None => detect(&head)?,
-    };
-    let how = How { format: format.name(), options, keys };
-    let written = format == Format::Dbcop && dbcop_text::is(&head);
-    let input = std::io::Cursor::new(head).chain(rest);
-    match format {
-        Format::Edn => events::read(input, Notation::Edn, name, &how).map(sink),
-        Format::Events => events::read(input, Notation::Json, name, &how).map(sink),
-        Format::JepsenLog => jepsen_log::read(input, name, &how).map(sink),
-        Format::Synod => lines::read(input, name, &how).map(sink),
-        Format::Cases => cases::read(input, name, &how, sink),
-        Format::Robustness => {
-            let mut run = Robustness::new(name);
-            run.read(input)?;
-            sink(run.finish());
-            Ok(())
-        }
-        Format::Dbcop if written => dbcop_text::read(input, name, options).map(sink),
-        Format::Dbcop => dbcop::read(input, name, options, sink),
+/// Reads the histories of all workloads, for an [`Assessment`](crate::assessment::Assessment).
+///
+/// ```
+/// use synod_check::formats::Reader;
+///
+/// let mut reader = Reader::default();
+/// reader.mapping.insert("store", "write")?;
+/// let text = r#"{"process":0,"f":"store","value":1,"start":0.25,"end":0.5}"#;
+/// let recordings = reader.read_all(text.as_bytes(), "mine")?;
+/// assert_eq!(recordings[0].history.operations[0].completed, 500_000_000);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Reader {
+    /// The format, the model and the initial value, where they are known.
+    pub options: Options,
+    /// The meaning of a pair `[a b]`, if the history does not show it.
+    pub keys: Option<Keys>,
+    /// The user's names for operations.
+    pub mapping: Mapping,
+}
+
+impl Reader {
+    /// Reads all histories of an input into memory.
+    pub fn read_all(&self, input: impl BufRead, name: &str) -> Result<Vec<Recording>, ImportError> {
+        let mut all = Vec::new();
+        self.read(input, name, &mut |recording| all.push(recording))?;
+        Ok(all)
     }
+
+    /// Passes the histories of an input to `sink` one by one. `name` is used for those that have none.
+    pub fn read(
+        &self,
+        input: impl BufRead,
+        name: &str,
+        sink: &mut dyn FnMut(Recording),
+    ) -> Result<(), ImportError> {
+        let mut rest: Box<dyn BufRead + '_> = Box::new(input);
+        let mut head = head_of(&mut rest)?;
+        if gzip::is(&head) {
+            rest = Box::new(gzip::decompressed(std::io::Cursor::new(head).chain(rest)));
+            head = head_of(&mut rest)?;
+        }
+        let encoding = Encoding::of(&head);
+        if encoding != (Encoding::Utf8 { mark: 0 }) {
+            let mut whole = std::io::Cursor::new(head).chain(rest);
+            whole.consume(encoding.mark());
+            rest = Box::new(Decoded::new(whole, encoding));
+            head = head_of(&mut rest)?;
+        }
+        self.read_text(head, rest, name, sink)
+    }
+
+    /// Reads the histories of a text in UTF-8, whose beginning is `head`.
+    fn read_text(
+        &self,
+        head: Vec<u8>,
+        rest: impl BufRead,
+        name: &str,
+        sink: &mut dyn FnMut(Recording),
+    ) -> Result<(), ImportError> {
+        let options = &self.options;
+        let format = match options.format {
+            Some(format) => format,
+            None => detect(&head)?,
+        };
+        let how = How { format: format.name(), options, keys: self.keys, mapping: &self.mapping };
+        let is_hist = format == Format::Dbcop && dbcop_text::is(&head);
+        let is_plume = format == Format::Dbcop && plume::is(&head);
+        // The parsers ask for their buffer very often, which must not cost a dynamic call each time.
+        let input = std::io::BufReader::with_capacity(HEAD_BYTES, std::io::Cursor::new(head).chain(rest));
+        match format {
+            Format::Edn => events::read(input, Notation::Edn, name, &how).map(sink),
+            Format::Events => events::read(input, Notation::Json, name, &how).map(sink),
+            Format::JepsenLog => jepsen_log::read(input, name, &how).map(sink),
+            Format::Synod => lines::read(input, name, &how).map(sink),
+            Format::Cases => cases::read(input, name, &how, sink),
+            Format::Robustness => {
+                let mut run = Robustness::new(name);
+                run.read(input)?;
+                sink(run.finish().into());
+                Ok(())
+            }
+            Format::Dbcop if is_hist => dbcop_text::read(input, name, options).map(sink),
+            Format::Dbcop if is_plume => plume::read(input, name, options).map(sink),
+            Format::Dbcop => dbcop::read(input, name, options, sink),
+        }
+    }
+}
+
+/// Reads the beginning of an input, which shows its encoding and its format.
+fn head_of(input: impl Read) -> Result<Vec<u8>, ImportError> {
+    let mut head = Vec::new();
+    let read = input.take(HEAD_BYTES as u64).read_to_end(&mut head);
+    read.map_err(|error| ImportError::read("unknown", Place::START, &error))?;
+    Ok(head)
 }
 
 /// Reads all histories of an input into memory; for small inputs and tests.

@@ -1,5 +1,6 @@
 //! What is known of an input besides its text: its format, its model and the like.
 
+use super::function::Mapping;
 use crate::history::{Datum, ModelKind};
 
 /// How many operations one input may hold.
@@ -20,7 +21,7 @@ pub enum Format {
     Cases,
     /// etcd robustness' reports.
     Robustness,
-    /// dbcop's sessions.
+    /// Sessions of transactions without times: dbcop's JSON and text, and the text of PolySI and Plume.
     Dbcop,
 }
 
@@ -37,7 +38,7 @@ pub struct Options {
     pub format: Option<Format>,
     /// The model, instead of telling it by the operations.
     pub model: Option<ModelKind>,
-    /// The initial value, instead of the format's.
+    /// The initial value, instead of assuming one.
     pub initial: Option<Datum>,
 }
 
@@ -55,4 +56,5 @@ pub(super) struct How<'a> {
     pub(super) format: &'static str,
     pub(super) options: &'a Options,
     pub(super) keys: Option<Keys>,
+    pub(super) mapping: &'a Mapping,
 }

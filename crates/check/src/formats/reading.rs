@@ -4,12 +4,15 @@
 //! a [`Call`] and a [`Reply`]. Operations that do not belong to the model are refused by name, because a
 //! verdict about them would be meaningless.
 
-use super::accesses;
 use super::error::Expected;
 use super::function::Function;
+use super::options::How;
 use super::said::Said;
 use super::survey::{Keyed, Kinds, Survey};
+use super::{accesses, initial, logs};
+use crate::assessment::{Recording, Workload};
 use crate::builder::Builder;
+use crate::guarantees::log::Log;
 use crate::history::*;
 
 /// The interpretation of a history's values.
@@ -25,6 +28,7 @@ pub(super) struct Reading {
     chosen: bool,
     /// The keys that values named, by value.
     keys: Vec<Option<Key>>,
+    workload: Workload,
 }
 
 impl Reading {
@@ -33,7 +37,22 @@ impl Reading {
         let shapes = survey.shapes(keyed);
         let told = told(survey, keyed);
         let accesses = shapes.is_accesses() && model.is_none_or(is_of_transactions);
-        Reading { model: model.unwrap_or(told), keyed, accesses, chosen: model.is_some(), keys: Vec::new() }
+        let (workload, told) = match model {
+            None if survey.log => {
+                (Workload::Log(Log::new(survey.has(Function::Subscribe))), ModelKind::ListAppend)
+            }
+            None if survey.has(Function::Echo) => (Workload::Echo, ModelKind::Register),
+            None | Some(ModelKind::Set) if survey.has_only(Function::Generate) => (Workload::UniqueIds, told),
+            _ => (Workload::Model, told),
+        };
+        Reading {
+            model: model.unwrap_or(told),
+            keyed,
+            accesses,
+            chosen: model.is_some(),
+            keys: Vec::new(),
+            workload,
+        }
     }
 
     fn key(&mut self, builder: &mut Builder, key: Option<Key>, said: Said) -> Result<(Key, Said), Expected> {
@@ -65,6 +84,23 @@ impl Reading {
         key: Option<Key>,
         said: Said,
     ) -> Result<(Key, Call), Expected> {
+        match self.workload {
+            Workload::Log(_) if Function::OF_LOG.contains(&function) => {
+                // No dummy key: a log's keys are all named, and are counted in the report.
+                return Ok((Key(0), logs::call(builder, function, said)?));
+            }
+            Workload::Log(_) => {
+                return Err(format!(
+                    "an operation on a log (send, poll, assign, subscribe, txn) instead of {}",
+                    function.name()
+                ));
+            }
+            Workload::Echo if function == Function::Echo => {
+                return Ok((only_key(builder), Call::Write(said.into_value(builder))));
+            }
+            Workload::Echo => return Err(format!("only echo operations instead of {}", function.name())),
+            _ => {}
+        }
         if !Function::of(self.model).contains(&function) {
             let known: Vec<&str> = Function::of(self.model).iter().map(|one| one.name()).collect();
             return Err(format!(
@@ -108,6 +144,9 @@ impl Reading {
             },
             Function::Txn => return Err("transactions to be judged as txn-register or list-append".into()),
             Function::Etcd => return Err("a request for etcd's store".into()),
+            Function::Echo | Function::Send | Function::Assign | Function::Subscribe | Function::Ignore => {
+                return Err(format!("an operation of a {}", self.model.name()));
+            }
         };
         Ok((key, call))
     }
@@ -120,6 +159,11 @@ impl Reading {
         call: &Call,
         said: Said,
     ) -> Result<(Option<Call>, Reply), Expected> {
+        match &mut self.workload {
+            Workload::Log(log) => return logs::reply(builder, log, said),
+            Workload::Echo => return Ok((None, Reply::Value(echoed(builder, said)))),
+            _ => {}
+        }
         let (_, said) = self.key(builder, Some(Key(0)), said)?;
         if let Call::Txn(asked) = call {
             if said == Said::Nothing || (said.is_nil() && function == Function::Txn) {
@@ -236,16 +280,45 @@ impl Reading {
         Ok(Box::new([Access { key, kind }]))
     }
 
-    /// Settles what only the whole history can say, once all its operations are there.
-    pub(super) fn settle(&self, history: &mut History) {
+    /// Builds the history, once all its operations are there. `header` is the initial value that the file declares.
+    pub(super) fn finish(mut self, mut builder: Builder, how: &How<'_>, header: Option<&Datum>) -> Recording {
+        builder.close_open_calls();
+        let history = builder.history_mut();
         history.model = self.model;
-        if !self.chosen && self.model == ModelKind::TxnRegister {
-            accesses::as_registers(history);
+        if !self.chosen && self.model == ModelKind::TxnRegister && accesses::as_registers(history) {
+            self.workload = Workload::SingleAccess;
         }
         if self.model == ModelKind::KeyValue {
             as_texts(history);
         }
+        match &mut self.workload {
+            Workload::Log(log) => {
+                logs::take_assignments(history, log);
+                if history.keys.is_empty() {
+                    only_key(&mut builder);
+                }
+            }
+            Workload::Echo => {}
+            _ => initial::choose(&mut builder, how.options.initial.as_ref(), header),
+        }
+        let mut recording = Recording::from(builder.finish());
+        if matches!(self.workload, Workload::Echo) {
+            recording.history.warnings.retain(|warning| warning.kind != WarningKind::ValueNotUnique);
+        }
+        recording.workload = self.workload;
+        recording.initial_declared = how.options.initial.is_some() || header.is_some();
+        recording
     }
+}
+
+/// The payload of a reply to echo. Maelstrom records the whole message body, with the payload under `echo`.
+fn echoed(builder: &mut Builder, said: Said) -> Value {
+    let field = Said::One(builder.value(Datum::text("echo")));
+    let payload = match &said {
+        Said::Map(pairs) => pairs.iter().find(|(name, _)| *name == field).map(|(_, payload)| payload.clone()),
+        _ => None,
+    };
+    payload.unwrap_or(said).into_value(builder)
 }
 
 fn is_of_transactions(model: ModelKind) -> bool {
@@ -322,16 +395,19 @@ fn number(builder: &mut Builder, said: &Said) -> Result<i64, Expected> {
 }
 
 fn balances(builder: &mut Builder, accounts: Vec<(Said, Said)>) -> Result<Box<[(Key, i64)]>, Expected> {
-    let one = |(account, balance): (Said, Said)| {
+    let mut balances = Vec::with_capacity(accounts.len());
+    for (account, balance) in accounts {
         let account = account.into_value(builder);
-        let name = builder.history_mut().value(account).clone();
-        let balance = match &balance {
-            Said::One(value) if *value != Value::NIL => number(builder, &balance)?,
+        let name = accesses::key_name(builder.history_mut().value(account).clone());
+        match balance {
+            Said::One(Value::NIL) => builder.warn(WarningKind::Assumption, 0, || {
+                format!("a read returned nil as the balance of account {name}; it is counted as 0")
+            }),
+            Said::One(_) => balances.push((builder.key(name), number(builder, &balance)?)),
             _ => return Err("a balance as a whole number".into()),
-        };
-        Ok((builder.key(name), balance))
-    };
-    accounts.into_iter().map(one).collect()
+        }
+    }
+    Ok(balances.into())
 }
 
 /// `[version value]` taken apart; what has no version has none.

@@ -5,6 +5,7 @@
 //! [`super::reading`] converts them once it has decided.
 
 use super::form::{Form, Kind, datum};
+use super::logs::Step;
 use crate::builder::Builder;
 use crate::history::{Access, Datum, Transfer, Value};
 
@@ -29,6 +30,8 @@ pub(super) enum Said {
     Accesses(Box<[Access]>),
     /// What a bank moves.
     Transfer(Box<Transfer>),
+    /// The sends and polls of an operation on a log.
+    Steps(Box<[Step]>),
 }
 
 impl Said {
@@ -110,7 +113,7 @@ impl Said {
             Said::List(members) => {
                 Some(members.into_vec().into_iter().map(|member| member.into_value(builder)).collect())
             }
-            Said::One(_) | Said::Map(_) | Said::Accesses(_) | Said::Transfer(_) => None,
+            Said::One(_) | Said::Map(_) | Said::Accesses(_) | Said::Transfer(_) | Said::Steps(_) => None,
         }
     }
 
@@ -147,7 +150,7 @@ impl Said {
                 pairs.sort_unstable();
                 format!("{{{}}}", pairs.join(", "))
             }
-            Said::Accesses(_) | Said::Transfer(_) => "an operation".into(),
+            Said::Accesses(_) | Said::Transfer(_) | Said::Steps(_) => "an operation".into(),
         }
     }
 }

@@ -10,7 +10,8 @@ use super::options::{How, Keys};
 use super::reading::{self, Reading};
 use super::said::Said;
 use super::survey::{Stage, Survey};
-use super::{drains, late};
+use super::{drains, late, times};
+use crate::assessment::Recording;
 use crate::budget::Budget;
 use crate::builder::{Builder, Invocation};
 use crate::history::*;
@@ -46,6 +47,8 @@ pub(super) struct Event {
     pub(super) time: Option<Time>,
     pub(super) id: Option<u64>,
     pub(super) line: u32,
+    /// It is marked as a final read.
+    pub(super) is_final: bool,
 }
 
 /// How many events a piece holds.
@@ -82,6 +85,12 @@ impl Script {
         self.calls > 0
     }
 
+    /// Multiplies the times of all events so far.
+    pub(super) fn scale_times(&mut self, factor: i64) {
+        let stored = self.pieces.iter_mut().flatten().filter_map(|event| event.time.as_mut());
+        stored.for_each(|time| times::scale(time, factor));
+    }
+
     /// The next event. The error says what was expected of it.
     pub(super) fn push(&mut self, mut event: Event) -> Result<(), &'static str> {
         let call = event.kind == Kind::Invoke;
@@ -115,18 +124,18 @@ impl Script {
         Ok(())
     }
 
-    /// The history in the reading that fits. `from_zero`: registers begin with 0, as Knossos' do.
-    pub(super) fn finish(self, from_zero: bool, how: &How<'_>) -> Result<History, ImportError> {
+    /// The history in the reading that fits.
+    pub(super) fn finish(self, how: &How<'_>) -> Result<Recording, ImportError> {
         let keyed = match how.keys {
             Some(keys) => Some(keys == Keys::Each && !self.survey.named_keys),
             None => reading::keyed(&self.survey, self.calls == 0),
         };
-        let Some(keyed) = keyed else { return self.either(from_zero, how) };
-        self.play(keyed, from_zero, how)
+        let Some(keyed) = keyed else { return self.either(how) };
+        self.play(keyed, how)
     }
 
     /// The history where pairs may be keys with values as well as values: if that makes no difference.
-    fn either(mut self, from_zero: bool, how: &How<'_>) -> Result<History, ImportError> {
+    fn either(mut self, how: &How<'_>) -> Result<Recording, ImportError> {
         let line = self.pieces.first().and_then(|piece| piece.first()).map_or(1, |event| event.line);
         let format = how.format;
         let refused = || {
@@ -140,7 +149,7 @@ impl Script {
         if self.count > COMPARED_EVENTS_MAX {
             return Err(refused());
         }
-        let history = |script: Script, keyed| script.play(keyed, from_zero, how);
+        let history = |script: Script, keyed| script.play(keyed, how);
         let (one, other) = (history(self.copy(), false), history(self, true));
         match (one, other) {
             (Ok(one), Ok(other)) => {
@@ -149,7 +158,7 @@ impl Script {
                     let report = ladder::check(history, &budget);
                     report.findings.iter().map(|finding| finding.verdict.decided()).collect()
                 };
-                if verdicts(&one) == verdicts(&other) { Ok(other) } else { Err(refused()) }
+                if verdicts(&one.history) == verdicts(&other.history) { Ok(other) } else { Err(refused()) }
             }
             (one, Err(_)) => one,
             (Err(_), other) => other,
@@ -166,10 +175,15 @@ impl Script {
         Script { builder, survey, pieces, ..*self }
     }
 
-    fn play(self, keyed: bool, from_zero: bool, how: &How<'_>) -> Result<History, ImportError> {
+    fn play(self, keyed: bool, how: &How<'_>) -> Result<Recording, ImportError> {
         let reading = Reading::of(&self.survey, how.options.model, keyed);
-        let mut player =
-            Player { builder: self.builder, reading, nil_reads: false, late: false, drains: Vec::new() };
+        let mut player = Player {
+            builder: self.builder,
+            reading,
+            late: false,
+            drains: Vec::new(),
+            final_reads: Vec::new(),
+        };
         if let Some(initial) = &how.options.initial {
             let value = player.builder.value(initial.clone());
             player.builder.history_mut().initial = value;
@@ -183,8 +197,7 @@ impl Script {
             let played = if alone { player.alone(event, at as i64) } else { player.event(event) };
             played.map_err(|expected| ImportError::new(how.format, Place { line, column: 1 }, expected))?;
         }
-        let named_keys = self.survey.named_keys;
-        Ok(player.finish(from_zero && (alone || !named_keys), alone, how))
+        Ok(player.finish(how))
     }
 }
 
@@ -192,23 +205,24 @@ impl Script {
 struct Player {
     builder: Builder,
     reading: Reading,
-    /// Nil was read.
-    nil_reads: bool,
     /// Some value came with the answer only.
     late: bool,
     /// The lines that call drains.
     drains: Vec<u32>,
+    /// The invocation times of the reads that are marked as final.
+    final_reads: Vec<Time>,
 }
 
 impl Player {
     fn event(&mut self, event: Event) -> Result<(), Expected> {
-        let Event { process, kind, function, key, said, time, id, line } = event;
+        let Event { process, kind, function, key, said, time, id, line, is_final } = event;
         let process = process.unwrap_or(Process(0));
         let time = time.unwrap_or_else(|| self.builder.next_time());
         if kind == Kind::Invoke {
             self.drains.extend((function == Function::Drain).then_some(line));
             let (key, call) = self.reading.call(&mut self.builder, function, key, said)?;
             self.builder.invoke(Invocation { process, key, call, time, id, line });
+            self.final_reads.extend(is_final.then(|| self.builder.last_time()));
             return Ok(());
         }
         let Some((_, call)) = self.builder.open_call(process) else {
@@ -225,7 +239,6 @@ impl Player {
                 let call = call.clone();
                 let (better, reply) = self.reading.reply(&mut self.builder, function, &call, said)?;
                 self.late |= better.is_some();
-                self.nil_reads |= reply == Reply::Value(Value::NIL);
                 (better, Outcome::Ok(reply))
             }
             Kind::Fail => (None, Outcome::Failed),
@@ -238,9 +251,13 @@ impl Player {
     /// An answer in a history without calls.
     fn alone(&mut self, event: Event, at: i64) -> Result<(), Expected> {
         let Event { process, kind, function, key, said, id, line, .. } = event;
-        let (key, call) = self.reading.call(&mut self.builder, function, key, said.clone())?;
+        let (key, mut call) = self.reading.call(&mut self.builder, function, key, said.clone())?;
         let outcome = match kind {
-            Kind::Ok => Outcome::Ok(self.reading.reply(&mut self.builder, function, &call, said)?.1),
+            Kind::Ok => {
+                let (better, reply) = self.reading.reply(&mut self.builder, function, &call, said)?;
+                call = better.unwrap_or(call);
+                Outcome::Ok(reply)
+            }
             Kind::Fail => Outcome::Failed,
             _ => Outcome::Unknown,
         };
@@ -250,41 +267,13 @@ impl Player {
         Ok(())
     }
 
-    fn finish(mut self, from_zero: bool, alone: bool, how: &How<'_>) -> History {
-        let register = self.reading.model == ModelKind::Register;
-        let asked = how.options.initial.as_ref();
-        if register && asked.is_none() && from_zero {
-            let begins_with_nil = self.nil_reads && !alone;
-            let initial = if begins_with_nil { Datum::Nil } else { Datum::Int(0) };
-            let initial = self.builder.value(initial);
-            self.builder.history_mut().initial = initial;
-            if begins_with_nil {
-                self.builder.warn(WarningKind::Assumption, 0, || {
-                    "nil was read, so the register is taken to begin with nil; with --initial 0 a read of nil says nothing, as in Knossos".into()
-                });
-            }
-        }
-        if register && self.nil_reads && !alone && asked.is_some_and(|initial| *initial != Datum::Nil) {
-            self.builder.warn(WarningKind::Assumption, 0, || {
-                "the register does not begin with nil, so a read of nil is taken to say nothing, as in Knossos".into()
-            });
-            forget_nil_reads(self.builder.history_mut());
-        }
-        self.reading.settle(self.builder.history_mut());
-        let mut history = self.builder.finish();
+    fn finish(self, how: &How<'_>) -> Recording {
+        let mut recording = self.reading.finish(self.builder, how, None);
         if self.late {
-            late::name_values(&mut history);
+            late::name_values(&mut recording.history);
         }
-        drains::spread(&mut history, &self.drains);
-        history
-    }
-}
-
-/// Knossos: "a read of nil is consistent with every state".
-fn forget_nil_reads(history: &mut History) {
-    for operation in &mut history.operations {
-        if operation.outcome == Outcome::Ok(Reply::Value(Value::NIL)) && operation.call == Call::Read {
-            operation.outcome = Outcome::Ok(Reply::Done);
-        }
+        drains::spread(&mut recording.history, &self.drains);
+        recording.final_reads = self.final_reads;
+        recording
     }
 }

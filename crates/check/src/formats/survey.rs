@@ -63,7 +63,9 @@ impl<'a> View<'a> {
             View::One(value) => one(value),
             View::Said(Said::One(value)) => one(*value),
             View::Said(Said::Nothing) => Kinds::NIL,
-            View::Said(Said::Pair(..) | Said::Values(_) | Said::List(_) | Said::Accesses(_)) => Kinds::LIST,
+            View::Said(
+                Said::Pair(..) | Said::Values(_) | Said::List(_) | Said::Accesses(_) | Said::Steps(_),
+            ) => Kinds::LIST,
             View::Said(Said::Set(_)) => Kinds::SET,
             View::Said(Said::Map(_) | Said::Transfer(_)) => Kinds::MAP,
         }
@@ -189,6 +191,8 @@ pub(super) struct Survey {
     pub(super) list_reads: bool,
     /// Transactions write registers.
     pub(super) writes: bool,
+    /// Some operation sends to or polls a log.
+    pub(super) log: bool,
 }
 
 impl Survey {
@@ -200,7 +204,7 @@ impl Survey {
     /// Notes one value.
     pub(super) fn see(&mut self, history: &History, stage: Stage, function: Function, said: &Said) {
         self.functions |= 1 << function as u32;
-        if matches!(function, Function::Txn | Function::Transfer) {
+        if self.log || matches!(function, Function::Txn | Function::Transfer | Function::Echo) {
             self.unkeyed = true;
             return;
         }
@@ -239,6 +243,11 @@ impl Survey {
     /// Whether a function was called.
     pub(super) fn has(&self, function: Function) -> bool {
         self.functions & 1 << function as u32 != 0
+    }
+
+    /// Whether this is the only function that was called.
+    pub(super) fn has_only(&self, function: Function) -> bool {
+        self.functions == 1 << function as u32
     }
 
     /// Whether values are `[key value]`.

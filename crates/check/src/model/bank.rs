@@ -2,6 +2,7 @@
 //! banks and allowed by others; [`Overdraft`] says which.
 
 use super::Model;
+use crate::guarantees::balances;
 use crate::history::{Call, History, Key, Reply};
 use crate::verdict::Evidence;
 
@@ -41,12 +42,12 @@ impl Model for Bank {
     fn step(&self, state: &Balances, call: &Call, reply: Option<&Reply>) -> Option<Balances> {
         match (call, reply) {
             (Call::Read, Some(Reply::Balances(read))) => {
-                let mut read = read.to_vec();
-                read.sort_unstable();
-                if !read.iter().map(|(account, _)| account).eq(&self.accounts) {
-                    return None;
+                // An account that the read leaves out is empty: some banks delete such accounts.
+                let mut all: Box<[i64]> = vec![0; self.accounts.len()].into();
+                for (account, balance) in read {
+                    all[self.accounts.binary_search(account).ok()?] = *balance;
                 }
-                let read: Box<[i64]> = read.into_iter().map(|(_, balance)| balance).collect();
+                let read = all;
                 match state {
                     Balances::Changed(_) => Some(Balances::Known(read)),
                     Balances::Known(known) => (read == *known).then(|| state.clone()),
@@ -84,42 +85,22 @@ impl Model for Bank {
     }
 }
 
-/// The bank that a history's operations speak of: the accounts are those of the first read and of all transfers.
+/// The bank of a history: its accounts are those of all reads and transfers.
 ///
-/// A read whose total differs from the first one's is a violation by itself.
+/// Two reads with different totals are a violation by themselves.
 pub fn bank_of(history: &History) -> Result<Bank, Evidence> {
-    let mut first: Option<(u32, &[(Key, i64)])> = None;
-    for (i, operation) in history.operations.iter().enumerate() {
-        let Some(Reply::Balances(balances)) = operation.reply() else { continue };
-        let total =
-            |balances: &[(Key, i64)]| balances.iter().map(|(_, balance)| i128::from(*balance)).sum::<i128>();
-        match first {
-            None => first = Some((i as u32, balances)),
-            Some((earlier, known)) if total(known) != total(balances) => {
-                return Err(Evidence {
-                    operations: vec![earlier, i as u32],
-                    reason: format!(
-                        "all accounts together hold {} in one read and {} in another",
-                        total(known),
-                        total(balances)
-                    ),
-                    sufficient: true,
-                    ..Evidence::default()
-                });
-            }
-            Some(_) => {}
+    if let Some(evidence) = balances::wrong_total(history) {
+        return Err(evidence);
+    }
+    let mut is_account = vec![false; history.keys.len()];
+    let mut add = |account: Key| is_account[account.0 as usize] = true;
+    for operation in &history.operations {
+        match (&operation.call, operation.reply()) {
+            (Call::Transfer(transfer), _) => [transfer.from, transfer.to].into_iter().for_each(&mut add),
+            (_, Some(Reply::Balances(balances))) => balances.iter().for_each(|(account, _)| add(*account)),
+            _ => {}
         }
     }
-    let mut accounts: Vec<Key> =
-        first.iter().flat_map(|(_, balances)| balances.iter().map(|(account, _)| *account)).collect();
-    if first.is_none() {
-        for operation in &history.operations {
-            if let Call::Transfer(transfer) = &operation.call {
-                accounts.extend([transfer.from, transfer.to]);
-            }
-        }
-    }
-    accounts.sort_unstable();
-    accounts.dedup();
-    Ok(Bank { accounts: accounts.into(), overdraft: Overdraft::Allowed })
+    let accounts = (0..).map(Key).zip(is_account).filter(|(_, is_account)| *is_account).map(|(key, _)| key);
+    Ok(Bank { accounts: accounts.collect(), overdraft: Overdraft::Allowed })
 }

@@ -9,8 +9,8 @@
 //!   which the order of writes may have to be searched
 //! - `piece`: the smallest part that still violates a level; `relations`, `anomaly`, `words` and `brief`: its
 //!   name and explanation
-//!
-//! - `bank`: accounts, whose transfers contain no reads
+//! - `uncommitted`: read uncommitted; `single`: transactions of one access
+//! - `bank` (with `ledger` and `timeouts`): accounts, whose transfers contain no reads
 //!
 //! A list-append history contains its order of writes, so only unread appends need a search. Transactions name
 //! the items that they touch; predicates are left out.
@@ -22,6 +22,7 @@ mod causes;
 mod circle;
 mod explore;
 mod facts;
+mod ledger;
 mod net;
 mod order;
 mod pairs;
@@ -30,7 +31,10 @@ mod relations;
 mod rows;
 mod schedule;
 mod search;
+pub(crate) mod single;
 mod timely;
+mod timeouts;
+pub(crate) mod uncommitted;
 mod weak;
 mod words;
 mod written;

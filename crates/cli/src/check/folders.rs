@@ -1,7 +1,7 @@
 //! Finds the histories in a folder: a store of Jepsen or Maelstrom, one of its runs, or a folder of files.
 //!
 //! Both tools write `store/TEST/TIME/` with the history as `history.edn`, as `history.txt`, and within `jepsen.log`;
-//! the first of these that exists is read. The links `latest` and `current` are skipped, because they point to other
+//! the first of these that exists is read, compressed (`.gz`) or not. The links `latest` and `current` are skipped, because they point to other
 //! runs.
 
 use std::path::{Path, PathBuf};
@@ -24,12 +24,13 @@ pub(super) fn histories(folder: &Path) -> anyhow::Result<Vec<(PathBuf, String)>>
     if found.is_empty() {
         found = entries(folder)?;
         found.retain(|path| {
-            let ending = path.extension().map(|ending| ending.to_string_lossy().to_lowercase());
+            let ending = uncompressed(path).extension().map(|ending| ending.to_string_lossy().to_lowercase());
             path.is_file() && ending.is_some_and(|ending| ENDINGS.contains(&&*ending))
         });
     }
     let named = found.into_iter().map(|file| {
-        let of_run = file.file_name().is_some_and(|name| HISTORIES.iter().any(|known| *known == name));
+        let of_run =
+            uncompressed(&file).file_name().is_some_and(|name| HISTORIES.iter().any(|known| *known == name));
         let shown = if of_run { file.parent().unwrap_or(&file) } else { &file };
         let inside = shown.strip_prefix(folder).unwrap_or(shown);
         let name = if inside.as_os_str().is_empty() {
@@ -43,6 +44,12 @@ pub(super) fn histories(folder: &Path) -> anyhow::Result<Vec<(PathBuf, String)>>
     Ok(named.collect())
 }
 
+/// The path without a final `.gz`.
+fn uncompressed(path: &Path) -> PathBuf {
+    let is_gzip = path.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("gz"));
+    if is_gzip { path.with_extension("") } else { path.to_path_buf() }
+}
+
 fn entries(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let cannot = || format!("cannot read {}", folder.display());
     let mut paths = Vec::new();
@@ -54,7 +61,9 @@ fn entries(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 fn runs(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) -> anyhow::Result<()> {
-    if let Some(history) = HISTORIES.iter().map(|name| folder.join(name)).find(|path| path.is_file()) {
+    let mut candidates =
+        HISTORIES.iter().flat_map(|name| [folder.join(name), folder.join(format!("{name}.gz"))]);
+    if let Some(history) = candidates.find(|path| path.is_file()) {
         found.push(history);
         return Ok(());
     }
@@ -85,7 +94,7 @@ mod tests {
             }
         };
         run("lin-kv/20210226T1", &["history.edn", "history.txt", "jepsen.log", "results.edn"]);
-        run("lin-kv/20210226T2", &["history.txt", "jepsen.log"]);
+        run("lin-kv/20210226T2", &["history.txt.gz", "jepsen.log"]);
         run("broadcast/20210226T3/node-logs", &["n1.log"]);
         run("broadcast/20210226T3", &["jepsen.log"]);
         #[cfg(unix)]
@@ -103,7 +112,7 @@ mod tests {
             [
                 ("jepsen.log", "broadcast/20210226T3"),
                 ("history.edn", "lin-kv/20210226T1"),
-                ("history.txt", "lin-kv/20210226T2")
+                ("history.txt.gz", "lin-kv/20210226T2")
             ]
         );
         let one = histories(&store.path().join("lin-kv/20210226T1")).expect("readable");

@@ -1,0 +1,30 @@
+//! Decompresses gzip input as it is read.
+
+use std::io::{BufRead, BufReader, Error, ErrorKind, Read};
+
+use flate2::bufread::MultiGzDecoder;
+
+/// Whether an input starts with gzip's magic number (RFC 1952).
+pub(super) fn is(head: &[u8]) -> bool {
+    head.starts_with(&[0x1f, 0x8b])
+}
+
+/// The decompressed bytes of all members of a gzip file.
+pub(super) fn decompressed(input: impl BufRead) -> impl BufRead {
+    BufReader::with_capacity(1 << 16, Decoder(MultiGzDecoder::new(input)))
+}
+
+/// Replaces the decoder's errors with one that names the cause.
+struct Decoder<R>(MultiGzDecoder<R>);
+
+impl<R: BufRead> Read for Decoder<R> {
+    fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
+        self.0.read(out).map_err(|error| match error.kind() {
+            ErrorKind::UnexpectedEof | ErrorKind::InvalidInput | ErrorKind::InvalidData => Error::new(
+                ErrorKind::InvalidData,
+                "the gzip data is truncated or corrupt; copy the file again",
+            ),
+            _ => error,
+        })
+    }
+}

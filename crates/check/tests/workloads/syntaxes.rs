@@ -1,0 +1,210 @@
+//! One history gives one verdict, in whichever syntax it is written. The histories are random and seeded.
+
+use std::io::Write;
+
+use flate2::{Compression, write::GzEncoder};
+use serde_json::{Value as Json, json};
+use synod_check::assessment::Assessment;
+use synod_check::budget::Budget;
+use synod_check::formats::Reader;
+use synod_check::generate::Random;
+
+const SEEDS: u64 = if cfg!(debug_assertions) { 60 } else { 400 };
+
+const WORKLOADS: [&str; 9] = ["register", "keyed", "set", "counter", "ids", "bank", "txn", "lists", "log"];
+
+struct Operation {
+    process: usize,
+    f: &'static str,
+    /// Events write it as `[key value]`, lines as a field.
+    key: Option<usize>,
+    argument: Json,
+    result: Json,
+    outcome: &'static str,
+    start: usize,
+    end: usize,
+}
+
+/// The function, argument and result of operation number `n`. Results come from a small range, so some are right.
+fn request(workload: &str, n: usize, random: &mut Random) -> (&'static str, Json, Json) {
+    let update = n == 0 || random.percent(50);
+    let (a, b, key) = (random.below(3), random.below(3), random.below(2));
+    let same = |f, value: Json| (f, value.clone(), value);
+    let read = |value| ("read", Json::Null, value);
+    let or_nil = |value: usize| if value == 2 { Json::Null } else { json!(value) };
+    let prefix: Vec<usize> = (0..a).collect();
+    match (workload, update) {
+        ("register" | "keyed", true) if random.percent(25) => same("cas", json!([a, b])),
+        ("register" | "keyed", true) => same("write", json!(a)),
+        ("register" | "keyed", false) => read(or_nil(a)),
+        ("set", true) => same("add", json!(n)),
+        ("set", false) => read(json!(prefix)),
+        ("counter", true) => same("add", json!(a)),
+        ("counter", false) => read(json!(a + b)),
+        ("ids", _) => ("generate", Json::Null, json!(format!("id{}", random.below(12)))),
+        ("bank", true) => same("transfer", json!({"from": key, "to": 1 - key, "amount": 1})),
+        ("bank", false) => read(json!({"0": a as i64 - 1, "1": 4 - a})),
+        ("txn", _) => {
+            ("txn", json!([["r", key, null], ["w", b, n]]), json!([["r", key, or_nil(a)], ["w", b, n]]))
+        }
+        ("lists", true) => same("txn", json!([["append", 0, n]])),
+        ("lists", false) => ("txn", json!([["r", 0, null]]), json!([["r", 0, prefix]])),
+        (_, true) => ("send", json!([["send", 4, n]]), json!([["send", 4, [n + a / 2, n]]])),
+        (_, false) => ("poll", json!([["poll"]]), json!([["poll", {"4": [[a, a]]}]])),
+    }
+}
+
+/// Up to six operations of three clients; all times differ.
+fn history(workload: &str, random: &mut Random) -> Vec<Operation> {
+    let count = 2 + random.below(5);
+    let mut operations: Vec<Operation> = Vec::new();
+    let (mut processes, mut open) = ([0, 1, 2], [None::<usize>; 3]);
+    let mut time = 0;
+    while operations.len() < count || open.iter().any(Option::is_some) {
+        time += 1;
+        let client = random.below(3);
+        if let Some(i) = open[client].take() {
+            operations[i].end = time;
+            processes[client] += if operations[i].outcome == "info" { 3 } else { 0 };
+        } else if operations.len() < count {
+            let (f, argument, result) = request(workload, operations.len(), random);
+            let outcome = ["info", "fail"].get(random.below(10)).unwrap_or(&"ok");
+            let result = if *outcome == "ok" { result } else { argument.clone() };
+            let key = (workload == "keyed").then(|| random.below(2));
+            open[client] = Some(operations.len());
+            let process = processes[client];
+            operations.push(Operation { process, f, key, argument, result, outcome, start: time, end: 0 });
+        }
+    }
+    operations
+}
+
+fn edn(value: &Json) -> String {
+    let list = |items: Vec<String>| items.join(" ");
+    match value {
+        Json::Null => "nil".into(),
+        Json::String(word) if !word.starts_with("id") => {
+            word.parse::<u8>().map_or(format!(":{word}"), |n| n.to_string())
+        }
+        Json::Array(items) => format!("[{}]", list(items.iter().map(edn).collect())),
+        Json::Object(pairs) => {
+            format!(
+                "{{{}}}",
+                list(
+                    pairs.iter().map(|(key, value)| format!("{} {}", edn(&json!(key)), edn(value))).collect()
+                )
+            )
+        }
+        other => other.to_string(),
+    }
+}
+
+pub(super) fn gzip(text: &str) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(text.as_bytes()).expect("memory");
+    encoder.finish().expect("memory")
+}
+
+/// The history in each syntax that has real time.
+fn spellings(operations: &[Operation]) -> Vec<Vec<u8>> {
+    let event = |one: &Operation, time: usize, kind: &str, value: &Json| {
+        let value = one.key.map_or(value.clone(), |key| json!([key, value]));
+        json!({"f": one.f, "process": one.process, "time": time, "type": kind, "value": value})
+    };
+    let pair =
+        |one| [event(one, one.start, "invoke", &one.argument), event(one, one.end, one.outcome, &one.result)];
+    let mut events: Vec<Json> = operations.iter().flat_map(pair).collect();
+    events.sort_by_key(|event| event["time"].as_u64());
+    let each = |items: &[Json], line: &dyn Fn(&Json) -> String| {
+        items.iter().map(|item| line(item) + "\n").collect::<String>()
+    };
+    let row = |event: &Json| ["process", "type", "f", "value"].map(|field| edn(&event[field])).join("\t");
+    let lines = |time: &dyn Fn(usize) -> Json| -> Vec<Json> {
+        let line = |one: &Operation| {
+            json!({"process": one.process, "f": one.f, "key": one.key, "value": one.result, "type": one.outcome,
+                   "start": time(one.start), "end": time(one.end)})
+        };
+        operations.iter().map(line).collect()
+    };
+    let ticks = lines(&|time| json!(time));
+    let texts = [
+        each(&events, &edn),
+        each(&events, &Json::to_string),
+        json!(events).to_string(),
+        each(&events, &row),
+        each(&events, &|event| format!("INFO  jepsen.util - {}", row(event))),
+        each(&ticks, &Json::to_string),
+        each(&lines(&|time| json!(1.79e9 + time as f64 / 4.0)), &Json::to_string),
+        json!({"ops": ticks}).to_string(),
+    ];
+    [gzip(&texts[0])].into_iter().chain(texts.map(String::into_bytes)).collect()
+}
+
+/// The model, the assumed initial value, and the verdict on every level and guarantee.
+fn verdicts(bytes: &[u8]) -> (String, Vec<Option<bool>>) {
+    let read = Reader::default().read_all(bytes, "test");
+    let recording =
+        read.unwrap_or_else(|error| panic!("{error}:\n{}", String::from_utf8_lossy(bytes))).remove(0);
+    let assessment = Assessment::of(&recording, &Budget::default());
+    let levels =
+        assessment.report.findings.iter().chain(&assessment.isolation).map(|finding| &finding.verdict);
+    let all = levels.chain(assessment.guarantees.iter().map(|finding| &finding.verdict));
+    let reading = format!("{} from {:?}", assessment.report.model, recording.assumed_initial());
+    (reading, all.map(|verdict| verdict.decided()).collect())
+}
+
+/// Asserts that all spellings agree, and returns their verdicts.
+fn agreed(spellings: &[Vec<u8>], seed: u64) -> Vec<Option<bool>> {
+    let first = verdicts(&spellings[0]);
+    for other in &spellings[1..] {
+        assert_eq!(verdicts(other), first, "seed {seed}:\n{}", String::from_utf8_lossy(other));
+    }
+    first.1
+}
+
+/// EDN, gzip, JSON events, history.txt, jepsen.log, our lines with integer and decimal times, and whole cases.
+#[test]
+fn histories_with_real_time() {
+    for workload in WORKLOADS {
+        let verdict = |seed| agreed(&spellings(&history(workload, &mut Random::new(seed))), seed)[0];
+        let linearizable: Vec<Option<bool>> = (1..=SEEDS).map(verdict).collect();
+        assert!(linearizable.contains(&Some(true)) && linearizable.contains(&Some(false)), "{workload}");
+    }
+}
+
+/// Sessions of transactions: dbcop's JSON and text, PolySI's text, EDN without invocations, and our lines.
+#[test]
+fn histories_without_real_time() {
+    let mut serializable = Vec::new();
+    for seed in 1..=SEEDS {
+        let mut random = Random::new(seed);
+        let [mut hist, mut plume, mut events] = [const { String::new() }; 3];
+        let mut lines = "{\"synod\":\"history\",\"clock\":\"per-process\"}\n".to_string();
+        let (mut sessions, mut id) = (Vec::new(), 0);
+        for session in 0..2 {
+            let mut transactions = Vec::new();
+            for _ in 0..=random.below(2) {
+                let access = |_| (["r", "w"][random.below(2)], random.below(2), random.below(3));
+                let accesses: Vec<_> = (0..1 + (seed + id) % 3 / 2).map(access).collect();
+                let spelt = accesses
+                    .iter()
+                    .map(|(f, key, value)| format!("k{key}{}{value}", if *f == "w" { ":=" } else { "==" }));
+                hist += &format!("[{}]\n", spelt.collect::<Vec<_>>().join(" "));
+                plume.extend(
+                    accesses.iter().map(|(f, key, value)| format!("{f}({key},{value},{session},{id})\n")),
+                );
+                events += &edn(&json!({"process": session, "type": "ok", "f": "txn", "value": accesses}));
+                lines += &json!({"process": session, "f": "txn", "value": accesses, "start": id, "end": id})
+                    .to_string();
+                let event = |&(f, key, value): &(&str, usize, usize)| json!({"write": f == "w", "variable": key, "value": value});
+                transactions.push(json!({"events": accesses.iter().map(event).collect::<Vec<_>>()}));
+                id += 1;
+            }
+            hist += "---\n";
+            sessions.push(transactions);
+        }
+        let texts = [json!({"data": sessions}).to_string(), hist, plume, events, lines];
+        serializable.push(agreed(&texts.map(String::into_bytes), seed)[2]);
+    }
+    assert!(serializable.contains(&Some(true)) && serializable.contains(&Some(false)));
+}
