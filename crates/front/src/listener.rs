@@ -246,6 +246,8 @@ async fn serve_stream<B: Backend, S: Stream>(
             let serving = crate::http2::serve(front, stream, certificate_name, &begun, stopping);
             tokio::task::unconstrained(serving).await.map_err(|fault| fault.to_string())
         }
+        // Closed without a response, as by etcd: a client with an invalid HTTP/2 preface could not read one of HTTP/1.
+        Ok(Ok(false)) if is_other_protocol(&said) => return,
         Ok(Ok(false)) => {
             tls::log_refused_tls(&said, peer);
             serve_http1(front, Begun { said: said.into(), stream }, stopping).await
@@ -276,6 +278,14 @@ async fn speaks_http2(stream: &mut (impl AsyncRead + Unpin), said: &mut Vec<u8>)
             return Ok(true);
         }
     }
+}
+
+/// Whether the bytes begin with a complete line of text that is not an HTTP/1 request.
+fn is_other_protocol(said: &[u8]) -> bool {
+    let line = said.trim_ascii_start().split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
+    let is_text =
+        line.ends_with(b"\n") && line.trim_ascii_end().iter().all(|byte| matches!(byte, b' '..=b'~'));
+    is_text && !line.windows(8).any(|part| part == b" HTTP/1.")
 }
 
 async fn serve_http1<B: Backend>(

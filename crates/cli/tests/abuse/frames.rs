@@ -1,13 +1,16 @@
 //! HTTP/2 attacks by a single client.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
 use bytes::{BufMut, BytesMut};
 use serde_json::json;
 use synod_http2::frame::{
-    flag, kind, put_head, put_ping, put_reset, put_settings, put_window_update, reason, setting,
+    HEAD, flag, kind, put_head, put_ping, put_reset, put_settings, put_window_update, reason, setting,
 };
 use synod_http2::hpack::{put_indexed, put_literal, put_remembered};
 
-use crate::common::base64;
+use crate::common::{base64, number};
 use crate::good::{Good, Victim};
 use crate::wire::{Wire, call_block, field, put_call, put_message};
 
@@ -261,6 +264,71 @@ fn put_call_and_wait(wire: &mut Wire) {
     }
 }
 
+/// A put whose body is longer or shorter than its content-length is not executed, as gRPC or as JSON.
+#[test]
+fn wrong_content_length() {
+    let victim = Victim::start();
+    let mut message = BytesMut::new();
+    put_message(&mut message, 1, &put_request(b"k", b"v"), 0);
+    let json = json!({ "key": base64("k") }).to_string();
+    let mut gateway = BytesMut::new();
+    for (name, value) in [(":method", "POST"), (":scheme", "http"), (":path", "/v3/kv/put")] {
+        put_literal(&mut gateway, name.as_bytes(), value.as_bytes());
+    }
+    let mut puts = 0;
+    for (block, body) in [(call_block(PUT), &message[HEAD..]), (gateway, json.as_bytes())] {
+        for length in [body.len() - 1, body.len() + 1, body.len()] {
+            let (mut block, mut out) = (block.clone(), BytesMut::new());
+            put_literal(&mut block, b"content-length", length.to_string().as_bytes());
+            put_head(&mut out, block.len(), kind::HEADERS, flag::END_HEADERS, 1);
+            out.put_slice(&block);
+            put_head(&mut out, body.len(), kind::DATA, flag::END_STREAM, 1);
+            out.put_slice(body);
+            let mut wire = Wire::connect(victim.port, &[]);
+            wire.send(&out);
+            let first = std::iter::from_fn(|| wire.next()).find(|came| came.head.stream == 1);
+            let is_valid = length == body.len();
+            assert_eq!(
+                first.expect("a frame").head.kind,
+                if is_valid { kind::HEADERS } else { kind::RST_STREAM }
+            );
+            puts += i64::from(is_valid);
+            let found =
+                victim.client().call("/v3/kv/range", &json!({ "key": base64("k") })).expect("it serves");
+            assert_eq!(number(&found["kvs"][0]["version"]), puts);
+        }
+    }
+}
+
+/// The response to HEAD ends with its headers, and a page waits for the end of its request.
+#[test]
+fn pages_follow_the_protocol() {
+    let victim = Victim::start();
+    let (mut block, mut out) = (BytesMut::new(), BytesMut::new());
+    for (name, value) in [(":method", "HEAD"), (":scheme", "http"), (":path", "/version")] {
+        put_literal(&mut block, name.as_bytes(), value.as_bytes());
+    }
+    for (stream, end) in [(1, 0), (3, flag::END_STREAM)] {
+        put_head(&mut out, block.len(), kind::HEADERS, flag::END_HEADERS | end, stream);
+        out.put_slice(&block);
+    }
+    let mut wire = Wire::connect(victim.port, &[]);
+    wire.send(&out);
+    let first = std::iter::from_fn(|| wire.next()).find(|came| came.head.stream != 0).expect("a frame").head;
+    assert_eq!((first.stream, first.kind, first.has(flag::END_STREAM)), (3, kind::HEADERS, true));
+}
+
+/// A connection with an invalid preface is closed without a response.
+#[test]
+fn invalid_prefaces() {
+    let victim = Victim::start();
+    for preface in ["PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n", "HELLO THERE\r\n"] {
+        let mut socket = TcpStream::connect(("127.0.0.1", victim.port)).expect("connected");
+        socket.write_all(preface.as_bytes()).expect("sent");
+        assert_eq!(socket.read(&mut [0; 64]).expect("the end"), 0, "{preface}");
+    }
+}
+
 /// Invalid stream ids.
 #[test]
 fn invalid_stream_ids() {
@@ -297,23 +365,8 @@ fn invalid_stream_ids() {
         out.put_bytes(0, 3);
     };
     assert_eq!(ended(&short), reason::FRAME_SIZE_ERROR);
-    // A used id: the header block is decoded to keep the tables in sync, and the stream stays closed.
-    let mut wire = Wire::connect(victim.port, &[]);
-    for (streams, answered) in [(&[5][..], 5), (&[3, 5, 7][..], 7)] {
-        let mut out = BytesMut::new();
-        for stream in streams {
-            put_call(&mut out, *stream, RANGE);
-            put_message(&mut out, *stream, &field(1, b"k"), flag::END_STREAM);
-        }
-        wire.send(&out);
-        loop {
-            let came = wire.next().expect("the connection goes on");
-            if came.head.kind == kind::HEADERS && came.head.has(flag::END_STREAM) {
-                assert_eq!(came.head.stream, answered);
-                break;
-            }
-        }
-    }
+    let lower = |out: &mut BytesMut| [5, 3].into_iter().for_each(|stream| put_call(out, stream, RANGE));
+    assert_eq!(ended(&lower), wrong, "a number below an earlier one");
     let count = victim.client().call("/v3/kv/range", &json!({ "key": base64("k") })).expect("it serves");
     assert!(count["kvs"].is_null());
     good.was_served();

@@ -14,11 +14,11 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use futures_util::future::{AbortHandle, AbortRegistration};
 use hashbrown::HashMap;
-use http::header;
 use synod_http2::frame::{self, HEAD, Head, flag, kind, reason, setting};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::buffer::Buffer;
+use super::control::{Resets, check_dependency};
 use super::output::{Output, put_greeting};
 use super::receiving::Receiving;
 use super::request::{Asked, Call, FIELDS_MAX, Heads, Reader};
@@ -97,6 +97,7 @@ pub(super) struct Connection {
     /// Watch streams that have events.
     pub(super) ready: VecDeque<ReadyStream>,
     pub(super) last_stream: u32,
+    pub(super) resets: Resets,
     /// A header block that CONTINUATION frames complete.
     block: Option<Block>,
     pub(super) receiving: Receiving,
@@ -159,6 +160,7 @@ impl Connection {
             completions: Arc::default(),
             ready: VecDeque::new(),
             last_stream: 0,
+            resets: Resets::default(),
             block: None,
             receiving: Receiving::new(CONNECTION_WINDOW),
             greeted: false,
@@ -344,10 +346,10 @@ impl Connection {
             kind::SETTINGS => self.on_settings(head, payload),
             kind::PING => self.on_ping(head, payload),
             kind::WINDOW_UPDATE => self.on_window_update(head, payload),
-            // The client will open no further streams; open ones continue.
-            kind::GOAWAY => Ok(()),
+            kind::GOAWAY => Self::on_goaway(head),
+            kind::PRIORITY => Self::on_priority(head, payload),
             kind::PUSH_PROMISE => Err((reason::PROTOCOL_ERROR, "clients do not push")),
-            // Priorities are deprecated, and unknown frame types are ignored (RFC 9113, 5.3.2 and 5.5).
+            // Unknown frame types are ignored (RFC 9113, 5.5).
             _ => Ok(()),
         }
     }
@@ -359,7 +361,10 @@ impl Connection {
         let mut block = frame::unpadded(head, payload)
             .ok_or((reason::PROTOCOL_ERROR, "there is more padding than payload"))?;
         if head.has(flag::PRIORITY) {
-            block = block.get(5..).ok_or((reason::FRAME_SIZE_ERROR, "HEADERS is too short"))?;
+            let (priority, rest) =
+                block.split_first_chunk().ok_or((reason::FRAME_SIZE_ERROR, "HEADERS is too short"))?;
+            check_dependency(head.stream, *priority)?;
+            block = rest;
         }
         let is_last = head.has(flag::END_STREAM);
         if head.has(flag::END_HEADERS) {
@@ -395,24 +400,30 @@ impl Connection {
             (reason::COMPRESSION_ERROR, "a header block cannot be read")
         };
         if id <= self.last_stream {
-            self.reader.trailers(block).map_err(wrong)?;
-            return match self.streams.contains_key(&id) {
-                true if is_last => self.on_end(id),
-                true => {
-                    self.reset(id, reason::PROTOCOL_ERROR);
-                    Ok(())
+            let is_valid = self.reader.trailers(block).map_err(wrong)?;
+            match self.streams.get(&id) {
+                None if self.resets.contains(id) => {}
+                None => {
+                    return Err((
+                        reason::PROTOCOL_ERROR,
+                        "HEADERS on a stream that is closed or was skipped",
+                    ));
                 }
-                false => Ok(()),
-            };
+                Some(stream) if stream.is_closed_by_peer() => self.reset(id, reason::STREAM_CLOSED),
+                Some(_) if is_last && is_valid => return self.on_end(id),
+                Some(_) => self.reset(id, reason::PROTOCOL_ERROR),
+            }
+            return Ok(());
         }
         self.last_stream = id;
         let asked = self.reader.request(block).map_err(wrong)?;
         if self.retiring || self.streams.len() >= self.streams_max {
-            frame::put_reset(self.output.control(), id, reason::REFUSED_STREAM);
+            self.reset(id, reason::REFUSED_STREAM);
             return Ok(());
         }
         match asked {
-            Asked::Malformed => frame::put_reset(self.output.control(), id, reason::PROTOCOL_ERROR),
+            Asked::Malformed => self.reset(id, reason::PROTOCOL_ERROR),
+            Asked::Plain(_, Some(1..)) if is_last => self.reset(id, reason::PROTOCOL_ERROR),
             Asked::TooLarge => {
                 self.open(id, Request::Done { closed: is_last });
                 self.push(id, Piece::Fields { status: Some(431), fields: Box::default(), is_last: true });
@@ -423,9 +434,7 @@ impl Connection {
                     return self.on_end(id);
                 }
             }
-            Asked::Plain(request) => {
-                let announced = request.headers().get(header::CONTENT_LENGTH);
-                let announced = announced.and_then(|length| length.to_str().ok()?.parse().ok());
+            Asked::Plain(request, announced) => {
                 let (upload, body) = Upload::new(id, announced, &self.taken, self.intake.share());
                 if is_last {
                     upload.end();
@@ -455,7 +464,7 @@ impl Connection {
 
     fn on_data(&mut self, head: Head, payload: &[u8]) -> Checked {
         let id = head.stream;
-        if id == 0 || id > self.last_stream {
+        if self.is_idle(id) {
             return Err((reason::PROTOCOL_ERROR, "DATA on a stream that has not begun"));
         }
         // Padding counts for flow control (RFC 9113, 6.9.1).
@@ -466,8 +475,10 @@ impl Connection {
         let data = frame::unpadded(head, payload)
             .ok_or((reason::PROTOCOL_ERROR, "there is more padding than payload"))?;
         let Some(stream) = self.streams.get_mut(&id) else {
-            // Data in flight when the stream was closed.
             self.receiving.owe(length);
+            if !self.resets.contains(id) {
+                self.reset(id, reason::STREAM_CLOSED);
+            }
             return Ok(());
         };
         if !stream.receiving.take(length) {
@@ -501,9 +512,9 @@ impl Connection {
                 stream.give_back(id, self.output.control());
             }
             Request::Uploading(upload) => {
-                if !upload.push(data) {
+                if let Err(why) = upload.push(data, is_last) {
                     self.receiving.owe(length);
-                    self.reset(id, reason::ENHANCE_YOUR_CALM);
+                    self.reset(id, why);
                     return Ok(());
                 }
                 let padding = length - data.len() as u32;
@@ -525,7 +536,10 @@ impl Connection {
     fn on_end(&mut self, id: u32) -> Checked {
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
         if let Request::Uploading(upload) = &stream.request {
-            upload.end();
+            match upload.is_complete() {
+                true => upload.end(),
+                false => self.reset(id, reason::PROTOCOL_ERROR),
+            }
             return Ok(());
         }
         match std::mem::replace(&mut stream.request, Request::Done { closed: true }) {
@@ -543,43 +557,6 @@ impl Connection {
             Request::Done { .. } | Request::Uploading(_) => {}
         }
         Ok(())
-    }
-
-    fn on_reset(&mut self, head: Head) -> Checked {
-        if head.length != 4 {
-            return Err((reason::FRAME_SIZE_ERROR, "RST_STREAM has four bytes"));
-        }
-        if head.stream == 0 || head.stream > self.last_stream {
-            return Err((reason::PROTOCOL_ERROR, "RST_STREAM on a stream that has not begun"));
-        }
-        self.forget(head.stream);
-        Ok(())
-    }
-
-    fn on_ping(&mut self, head: Head, payload: &[u8]) -> Checked {
-        let payload: [u8; 8] =
-            payload.try_into().map_err(|_| (reason::FRAME_SIZE_ERROR, "PING has eight bytes"))?;
-        if !head.has(flag::ACK) {
-            frame::put_ping(self.output.control(), payload, flag::ACK);
-        }
-        Ok(())
-    }
-
-    /// Resets a stream.
-    pub(super) fn reset(&mut self, id: u32, why: u32) {
-        frame::put_reset(self.output.control(), id, why);
-        self.forget(id);
-    }
-
-    fn forget(&mut self, id: u32) {
-        let Some(stream) = self.streams.remove(&id) else { return };
-        self.output.forget(&stream);
-        if let Some(abort) = stream.rest.abort {
-            abort.abort();
-        }
-        if let Request::Uploading(upload) = stream.request {
-            upload.fail();
-        }
     }
 }
 

@@ -6,6 +6,7 @@
 //! | file | what |
 //! |---|---|
 //! | `connection` | inbound frames, and the errors of a peer |
+//! | `control` | control frames, and streams that are idle or closed |
 //! | `windows` | settings and flow control |
 //! | `answers` | responses, queued while flow control blocks them |
 //! | `stream` | the state of a stream |
@@ -29,6 +30,7 @@
 mod answers;
 mod buffer;
 mod connection;
+mod control;
 pub(crate) mod fuzzing;
 mod output;
 mod reads;
@@ -38,6 +40,8 @@ mod stream;
 #[cfg(test)]
 mod tests;
 mod upload;
+#[cfg(test)]
+mod violations;
 mod windows;
 
 use std::future::{Future, poll_fn};

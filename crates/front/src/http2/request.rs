@@ -35,8 +35,8 @@ pub(super) struct Call {
 pub(super) enum Asked {
     /// A unary gRPC call for the fast path.
     Call(Call),
-    /// Any other request, for the general path.
-    Plain(Box<Request<()>>),
+    /// Any other request, for the general path, with its content-length.
+    Plain(Box<Request<()>>, Option<u64>),
     /// The headers exceed the limit.
     TooLarge,
     /// Not a valid request (RFC 9113, 8.1.1).
@@ -86,7 +86,12 @@ impl Reader {
         let assembled = assemble(&self.fields);
         self.fields.clear();
         let Some(request) = assembled else { return Ok(Asked::Malformed) };
-        let Some(call) = self.call(&request) else { return Ok(Asked::Plain(Box::new(request))) };
+        if request.headers().contains_key(header::CONTENT_LENGTH) {
+            // Only the general path counts the bytes of a body. gRPC clients send no length.
+            let length = content_length(request.headers());
+            return Ok(length.map_or(Asked::Malformed, |_| Asked::Plain(Box::new(request), length)));
+        }
+        let Some(call) = self.call(&request) else { return Ok(Asked::Plain(Box::new(request), None)) };
         if decoded.repeatable && block.len() <= KNOWN_BYTES_MAX {
             if self.known.len() == KNOWN_MAX {
                 self.known.remove(0);
@@ -96,9 +101,10 @@ impl Reader {
         Ok(Asked::Call(call))
     }
 
-    /// Decodes trailers. Their fields are ignored, but the HPACK table must stay in sync.
-    pub(super) fn trailers(&mut self, block: &[u8]) -> Result<(), HpackError> {
-        self.decode(block).map(|_| ())
+    /// Decodes trailers; whether they are valid. Their fields are not used, but the HPACK table must stay in sync.
+    pub(super) fn trailers(&mut self, block: &[u8]) -> Result<bool, HpackError> {
+        self.decode(block)?;
+        Ok(std::mem::take(&mut self.fields).iter().all(|field| regular(field).is_some()))
     }
 
     fn decode(&mut self, block: &[u8]) -> Result<synod_http2::hpack::Decoded, HpackError> {
@@ -148,17 +154,12 @@ fn assemble(fields: &[Field]) -> Option<Request<()>> {
             }
             continue;
         }
-        if field.name.iter().any(u8::is_ascii_uppercase) {
-            return None;
-        }
-        let name = HeaderName::from_bytes(&field.name).ok()?;
-        if name == header::CONNECTION || name == header::TRANSFER_ENCODING || name == header::UPGRADE {
-            return None;
-        }
-        headers.append(name, HeaderValue::from_maybe_shared(field.value.clone()).ok()?);
+        let (name, value) = regular(field)?;
+        headers.append(name, value);
     }
+    let path = path.filter(|path| path.starts_with(b"/") || path == "*")?;
     let mut uri = Uri::default().into_parts();
-    uri.path_and_query = Some(PathAndQuery::from_maybe_shared(path?).ok()?);
+    uri.path_and_query = Some(PathAndQuery::from_maybe_shared(path).ok()?);
     scheme?;
     if let Some(authority) = authority {
         // Old clients send their endpoint as typed, including `http://`. It then serves as the Host header, not as the
@@ -176,6 +177,25 @@ fn assemble(fields: &[Field]) -> Option<Request<()>> {
     *request.version_mut() = Version::HTTP_2;
     *request.headers_mut() = headers;
     Some(request)
+}
+
+/// A field that is not a pseudo-header; `None` if HTTP/2 does not allow it (RFC 9113, 8.2.1 and 8.2.2).
+fn regular(field: &Field) -> Option<(HeaderName, HeaderValue)> {
+    let is_allowed = match &field.name[..] {
+        b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade" => false,
+        b"te" => field.value.is_empty() || field.value.eq_ignore_ascii_case(b"trailers"),
+        name => !name.iter().any(u8::is_ascii_uppercase),
+    };
+    let name = HeaderName::from_bytes(&field.name).ok().filter(|_| is_allowed)?;
+    Some((name, HeaderValue::from_maybe_shared(field.value.clone()).ok()?))
+}
+
+/// The content-length; `None` if it is not a number, or repeated with another value.
+fn content_length(headers: &HeaderMap) -> Option<u64> {
+    let mut values = headers.get_all(header::CONTENT_LENGTH).iter();
+    let first = values.next()?;
+    let is_valid = first.as_bytes().iter().all(u8::is_ascii_digit) && values.all(|value| value == first);
+    first.to_str().ok().filter(|_| is_valid)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -202,7 +222,7 @@ mod tests {
     fn what(asked: Result<Asked, HpackError>) -> &'static str {
         match asked {
             Ok(Asked::Call(_)) => "call",
-            Ok(Asked::Plain(_)) => "plain",
+            Ok(Asked::Plain(..)) => "plain",
             Ok(Asked::TooLarge) => "too large",
             Ok(Asked::Malformed) => "malformed",
             Err(_) => "error",
@@ -232,6 +252,15 @@ mod tests {
         assert_eq!(read(&with(3, (":authority", "http://a:1"))), "call");
         assert_eq!(read(&with(5, ("TE", "trailers"))), "malformed");
         assert_eq!(read(&with(5, ("connection", "close"))), "malformed");
+        assert_eq!(read(&with(5, ("keep-alive", "timeout=5"))), "malformed");
+        assert_eq!(read(&with(5, ("te", "trailers, deflate"))), "malformed");
+        assert_eq!(read(&with(5, ("content-length", "7"))), "plain");
+        assert_eq!(read(&with(5, ("content-length", "+7"))), "malformed");
+        assert_eq!(
+            read(&[&PUT[..], &[("content-length", "7"), ("content-length", "8")]].concat()),
+            "malformed"
+        );
+        assert_eq!(read(&with(2, (":path", ""))), "malformed");
         assert_eq!(read(&with(5, (":path", "/"))), "malformed");
         assert_eq!(read(&with(3, (":path", "/"))), "malformed");
         assert_eq!(read(&with(3, (":strange", "x"))), "malformed");

@@ -10,7 +10,8 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::{Bytes, BytesMut};
 use http_body::{Body, Frame, SizeHint};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use synod_http2::frame::reason;
 
 use crate::call::budget::Share;
 
@@ -28,7 +29,9 @@ pub(super) struct Upload(Mutex<State>);
 struct State {
     waiting: BytesMut,
     share: Share,
+    /// The content-length.
     announced: Option<u64>,
+    received: u64,
     ended: bool,
     gone: bool,
     reader: Option<Waker>,
@@ -43,25 +46,40 @@ impl Upload {
         share: Share,
     ) -> (Arc<Upload>, UploadBody) {
         let waiting = BytesMut::new();
-        let state = State { waiting, share, announced, ended: false, gone: false, reader: None };
+        let state = State { waiting, share, announced, received: 0, ended: false, gone: false, reader: None };
         let upload = Arc::new(Upload(Mutex::new(state)));
         let body = UploadBody { upload: upload.clone(), stream, taken: taken.clone() };
         (upload, body)
     }
 
-    /// Adds data; false if the memory budget is exhausted.
-    pub(super) fn push(&self, piece: &[u8]) -> bool {
-        if piece.is_empty() {
-            return true;
+    /// Adds the data of a frame. The reader never sees data that contradicts the content-length (RFC 9113, 8.1.1).
+    ///
+    /// # Errors
+    /// The code to reset the stream with.
+    pub(super) fn push(&self, piece: &[u8], is_last: bool) -> Result<(), u32> {
+        let mut state = self.0.lock();
+        if state.ended {
+            return Err(reason::STREAM_CLOSED);
         }
-        let mut fits = true;
-        self.change(|state| {
-            fits = state.share.set(state.waiting.len() + piece.len()).is_ok();
-            if fits {
-                state.waiting.extend_from_slice(piece);
-            }
-        });
-        fits
+        state.received += piece.len() as u64;
+        let received = state.received;
+        if state.announced.is_some_and(|length| received > length || (is_last && received < length)) {
+            return Err(reason::PROTOCOL_ERROR);
+        }
+        if piece.is_empty() {
+            return Ok(());
+        }
+        let waiting = state.waiting.len() + piece.len();
+        state.share.set(waiting).map_err(|_| reason::ENHANCE_YOUR_CALM)?;
+        state.waiting.extend_from_slice(piece);
+        wake(state);
+        Ok(())
+    }
+
+    /// Whether all announced bytes have arrived.
+    pub(super) fn is_complete(&self) -> bool {
+        let state = self.0.lock();
+        state.announced.is_none_or(|length| length == state.received)
     }
 
     pub(super) fn end(&self) {
@@ -79,11 +97,16 @@ impl Upload {
     fn change(&self, how: impl FnOnce(&mut State)) {
         let mut state = self.0.lock();
         how(&mut state);
-        let reader = state.reader.take();
-        drop(state);
-        if let Some(reader) = reader {
-            reader.wake();
-        }
+        wake(state);
+    }
+}
+
+/// Wakes the reader, after releasing the lock.
+fn wake(mut state: MutexGuard<'_, State>) {
+    let reader = state.reader.take();
+    drop(state);
+    if let Some(reader) = reader {
+        reader.wake();
     }
 }
 

@@ -9,8 +9,11 @@ const SETTINGS_MAX: u32 = 1000;
 
 impl Connection {
     pub(super) fn on_settings(&mut self, head: Head, payload: &[u8]) -> Checked {
-        if head.stream != 0 || !head.length.is_multiple_of(6) {
-            return Err((reason::FRAME_SIZE_ERROR, "SETTINGS has six bytes a setting, and no stream"));
+        if head.stream != 0 {
+            return Err((reason::PROTOCOL_ERROR, "SETTINGS on a stream"));
+        }
+        if !head.length.is_multiple_of(6) || (head.has(flag::ACK) && head.length > 0) {
+            return Err((reason::FRAME_SIZE_ERROR, "SETTINGS has six bytes a setting, and none with ACK"));
         }
         self.greeted = true;
         if head.has(flag::ACK) {
@@ -24,6 +27,9 @@ impl Connection {
         for (name, value) in frame::settings(payload) {
             match name {
                 setting::HEADER_TABLE_SIZE => self.output.set_table(value),
+                setting::ENABLE_PUSH if value > 1 => {
+                    return Err((reason::PROTOCOL_ERROR, "ENABLE_PUSH is 0 or 1"));
+                }
                 setting::INITIAL_WINDOW_SIZE => {
                     if i64::from(value) > WINDOW_MAX {
                         return Err((reason::FLOW_CONTROL_ERROR, "a window has at most 2^31-1 bytes"));
@@ -71,7 +77,7 @@ impl Connection {
             return if fits { Ok(()) } else { Err((reason::FLOW_CONTROL_ERROR, "a window is too large")) };
         }
         let Some(stream) = self.streams.get_mut(&head.stream) else {
-            let begun = head.stream <= self.last_stream;
+            let begun = !self.is_idle(head.stream);
             return if begun { Ok(()) } else { Err((reason::PROTOCOL_ERROR, "a window of no stream")) };
         };
         stream.sending.window += i64::from(increment);
