@@ -358,9 +358,9 @@ fn serve_clients(
     let mut serving = JoinSet::new();
     let (with_clients, with_http) = match (http.is_empty(), settings.serving.has_gateway) {
         (true, true) => (Scope::Clients, Scope::Http),
-        (true, false) => (Scope::Ungated, Scope::Metrics),
+        (true, false) => (Scope::Ungated, Scope::Pages),
         (false, true) => (Scope::Calls, Scope::Http),
-        (false, false) => (Scope::Calls, Scope::Metrics),
+        (false, false) => (Scope::Calls, Scope::Pages),
     };
     for (listeners, scope) in [(clients, with_clients), (http, with_http), (metrics, Scope::Metrics)] {
         let access = settings.serving.access.clone();

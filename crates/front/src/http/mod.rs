@@ -7,11 +7,11 @@ mod json;
 mod probes;
 mod render;
 
-use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
+use http_body_util::BodyExt;
 use synod_api::Method;
 
 pub use self::access::Access;
@@ -21,13 +21,20 @@ use crate::grpc;
 pub use crate::options::ConnectionLimits;
 use crate::service::Service;
 
+/// Bytes of an HTTP/2 request body that are read before a page that needs no body is sent.
+const UNUSED_BODY_BYTES_MAX: usize = 64 * 1024;
+/// The time to wait for the end of such a body.
+const UNUSED_BODY_WAIT: Duration = Duration::from_secs(1);
+
 /// The routes of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// All routes.
     Clients,
-    /// Only health, version and metrics (`--listen-metrics-urls`).
+    /// Only `/metrics`, `/health`, `/livez` and `/readyz`, as in etcd (`--listen-metrics-urls`).
     Metrics,
+    /// Neither gRPC nor the JSON gateway (`--listen-client-http-urls` with `--enable-grpc-gateway=false`).
+    Pages,
     /// Only gRPC, if `--listen-client-http-urls` names other ports for HTTP.
     Calls,
     /// All but gRPC (`--listen-client-http-urls`).
@@ -71,10 +78,15 @@ pub(crate) async fn route<B: Backend>(front: &Front<B>, request: Request<impl Up
         return grpc::serve(&front.service, request).await;
     }
     let origin = request.headers().get(header::ORIGIN).cloned();
+    let is_head = request.method() == http::Method::HEAD && request.version() == Version::HTTP_2;
     let mut response = match front.access.answer(&request) {
         Some(answer) => answer,
         None => plain(front, request).await,
     };
+    if is_head {
+        // For HTTP/1, hyper omits the body.
+        *response.body_mut() = Body::empty();
+    }
     front.access.dress(origin, response.headers_mut());
     if let Some(date) = date(SystemTime::now()) {
         response.headers_mut().insert(header::DATE, date);
@@ -94,36 +106,44 @@ fn date(now: SystemTime) -> Option<HeaderValue> {
     HeaderValue::from_str(&httpdate::fmt_http_date(now)).ok()
 }
 
-async fn plain<B: Backend>(front: &Front<B>, request: Request<impl Upload>) -> Response<Body> {
+async fn plain<B: Backend>(front: &Front<B>, mut request: Request<impl Upload>) -> Response<Body> {
+    let path = request.uri().path();
+    if front.scope.has_gateway()
+        && let Some(rest) = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"))
+    {
+        return gateway::serve(&front.service, &format!("/v3/{rest}"), request).await;
+    }
+    if request.version() == Version::HTTP_2 {
+        let _ = tokio::time::timeout(UNUSED_BODY_WAIT, discard(request.body_mut())).await;
+    }
     if front.scope == Scope::Calls {
         let why = "this port serves gRPC alone; the others are those of --listen-client-http-urls\n";
         return probes::text(StatusCode::NOT_FOUND, why);
     }
-    if let Some(response) = probes::serve(&front.service, &request).await {
+    let request = request.map(drop);
+    if let Some(response) = probes::serve(&front.service, front.scope, &request).await {
         return response;
     }
-    if front.scope.has_gateway() {
-        let path = request.uri().path();
-        let path = match path.strip_prefix("/v3beta/") {
-            Some(rest) => Cow::Owned(format!("/v3/{rest}")),
-            None => Cow::Borrowed(path),
-        };
-        if path.starts_with("/v3/") {
-            let path = path.into_owned();
-            return gateway::serve(&front.service, &path, request).await;
-        }
-        if Method::by_path(&path).is_some() {
-            let why = "gRPC wants the content type application/grpc; JSON is served below /v3/\n";
-            return probes::text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why);
-        }
+    if front.scope.has_gateway() && Method::by_path(request.uri().path()).is_some() {
+        let why = "gRPC wants the content type application/grpc; JSON is served below /v3/\n";
+        return probes::text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why);
     }
     probes::text(StatusCode::NOT_FOUND, "404 page not found\n")
 }
 
+/// Reads a body that is not used. A response before its end would reset the stream, and a malformed request would be
+/// answered as if it were valid.
+async fn discard(body: &mut impl Upload) {
+    let mut bytes = 0;
+    while bytes <= UNUSED_BODY_BYTES_MAX
+        && let Some(Ok(frame)) = body.frame().await
+    {
+        bytes += frame.data_ref().map_or(0, bytes::Bytes::len);
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     /// A valid time is formatted as HTTP requires; an invalid one is omitted.

@@ -5,15 +5,17 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 
+use super::Scope;
 use crate::backend::Backend;
 use crate::body::Body;
 use crate::service::Service;
 use crate::service::probe::{Check, Freshness};
 
 /// Handles the request if it is for one of these pages.
-pub(super) async fn serve<B: Backend, T>(
+pub(super) async fn serve<B: Backend>(
     service: &Arc<Service<B>>,
-    request: &Request<T>,
+    scope: Scope,
+    request: &Request<()>,
 ) -> Option<Response<Body>> {
     let path = request.uri().path();
     let (page, rest) = match path.strip_prefix('/')?.split_once('/') {
@@ -21,8 +23,11 @@ pub(super) async fn serve<B: Backend, T>(
         Some(_) if path != "/debug/vars" => return None,
         _ => (&path[1..], None),
     };
-    if !matches!(page, "health" | "livez" | "readyz" | "version" | "metrics" | "dashboard" | "debug/vars") {
-        return None;
+    match page {
+        "health" | "livez" | "readyz" | "metrics" => {}
+        // The metrics port is usually open to a whole network, without TLS.
+        "version" | "dashboard" | "debug/vars" if scope != Scope::Metrics => {}
+        _ => return None,
     }
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");

@@ -471,7 +471,8 @@ impl<B: Backend> Service<B> {
     #[must_use]
     pub fn variables(&self) -> serde_json::Value {
         let standing = self.backend.standing();
-        let command: Vec<String> = std::env::args().collect();
+        // The page needs no login.
+        let command = crate::values::without_secrets(std::env::args());
         serde_json::json!({
             "cmdline": command,
             "raft.status": {

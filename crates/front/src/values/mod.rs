@@ -2,10 +2,12 @@
 
 mod address;
 mod ids;
+mod secrets;
 mod units;
 
 pub use address::{Address, Place, Scheme, bind_list, list};
 pub use ids::{added_member_id, first_eight};
+pub use secrets::without_secrets;
 pub use units::{boolean, duration, integer};
 
 /// The reason why a flag's value is invalid, in one sentence.

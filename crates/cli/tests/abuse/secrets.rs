@@ -1,0 +1,37 @@
+//! What a client learns without a login.
+
+use std::time::Duration;
+
+use crate::common::{Client, Cluster, free_ports};
+
+/// The metrics port serves only metrics and health. No page and no log line shows a password of the command line.
+#[test]
+fn passwords_of_the_command_line_are_not_shown() {
+    let ports = free_ports(2);
+    let (metrics, http) = (ports[0], ports[1]);
+    let mut cluster = Cluster::prepare(
+        1,
+        &[
+            &format!("--listen-metrics-urls=http://127.0.0.1:{metrics}"),
+            &format!("--listen-client-http-urls=http://127.0.0.1:{http}"),
+            "--enable-grpc-gateway=false",
+            "--log-level=debug",
+            "--discovery-password",
+            "hunter2",
+            "-discovery-user=me:hunter2",
+        ],
+    );
+    cluster.members[0].client = http;
+    cluster.revive(0);
+    let get = |port, path| Client::at(port, Duration::from_secs(30)).get(path).expect("a page");
+    for path in ["/metrics", "/health", "/livez", "/readyz"] {
+        let page = get(metrics, path);
+        assert!(!page.starts_with("404") && !page.contains("hunter2"), "{path}: {page}");
+    }
+    for path in ["/debug/vars", "/version", "/dashboard"] {
+        assert_eq!(get(metrics, path), "404 page not found\n", "{path}");
+    }
+    let variables = get(http, "/debug/vars");
+    assert!(variables.contains("--log-level=debug") && !variables.contains("hunter2"), "{variables}");
+    assert!(!cluster.members[0].log().contains("hunter2"));
+}
