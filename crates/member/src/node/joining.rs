@@ -30,6 +30,16 @@ const PAGE_BYTES_MAX: u64 = 1 << 20;
 /// Attempts of a joining member to reach the others.
 const ROUNDS: usize = 5;
 
+/// Why [`fetch`] fails for a server that does not have the page.
+const NOT_SYNOD: &str = "it is not a member of a Synod cluster";
+
+/// Why an address gave no description of its cluster.
+enum NoPage {
+    /// A member of etcd answers there, of this version.
+    Etcd(String),
+    Failed(String),
+}
+
 /// A member as described by another one.
 struct Described {
     id: NodeId,
@@ -115,10 +125,20 @@ async fn forbid_amnesia(
     let mut asking = tokio::task::JoinSet::new();
     for address in others {
         let (address, security) = ((*address).clone(), security.clone());
-        asking.spawn(async move { ask(&address, &security).await });
+        asking.spawn(async move {
+            let answer = ask(&address, &security).await;
+            (address, answer)
+        });
     }
     while let Some(answer) = asking.join_next().await {
-        let Ok(Ok(page)) = answer else { continue };
+        let page = match answer {
+            Ok((_, Ok(page))) => page,
+            Ok((address, Err(NoPage::Etcd(version)))) => {
+                tracing::warn!("{}", runs_etcd(&address, &version));
+                continue;
+            }
+            _ => continue,
+        };
         let me = |described: &&Described| described.id == membership.member;
         if page.cluster == membership.cluster {
             match page.members.iter().find(me) {
@@ -179,11 +199,16 @@ async fn any_page(others: &[&Address], security: &PeerSecurity) -> Result<Page, 
     let mut troubles = Vec::new();
     for round in 0..ROUNDS {
         troubles.clear();
+        let mut etcd = None;
         for address in others {
             match ask(address, security).await {
                 Ok(page) => return Ok(page),
-                Err(why) => troubles.push(format!("{address}: {why}")),
+                Err(NoPage::Etcd(version)) => etcd = Some(runs_etcd(address, &version)),
+                Err(NoPage::Failed(why)) => troubles.push(format!("{address}: {why}")),
             }
+        }
+        if let Some(why) = etcd {
+            return Err(MemberError::Join(why));
         }
         tracing::warn!(round, troubles = troubles.join("; "), "no member of the cluster answers yet");
         tokio::time::sleep(ANSWER_MAX).await;
@@ -208,9 +233,30 @@ pub(crate) async fn anybody_of(
     None
 }
 
-async fn ask(address: &Address, security: &PeerSecurity) -> Result<Page, String> {
-    let body = fetch(address, "/synod/cluster", security, ANSWER_MAX).await?;
-    parse(&body).ok_or_else(|| "what it says of its cluster cannot be understood".to_owned())
+async fn ask(address: &Address, security: &PeerSecurity) -> Result<Page, NoPage> {
+    let why = match fetch(address, "/synod/cluster", security, ANSWER_MAX).await {
+        Ok(body) => {
+            let unreadable = || NoPage::Failed("its description of the cluster is invalid".to_owned());
+            return parse(&body).ok_or_else(unreadable);
+        }
+        Err(why) => why,
+    };
+    if why == NOT_SYNOD
+        && let Ok(body) = fetch(address, "/version", security, ANSWER_MAX).await
+        && let Ok(page) = serde_json::from_str::<Value>(&body)
+        && let Some(version) = page["etcdserver"].as_str()
+    {
+        return Err(NoPage::Etcd(version.to_owned()));
+    }
+    Err(NoPage::Failed(why))
+}
+
+fn runs_etcd(address: &Address, version: &str) -> String {
+    format!(
+        "the member at {address} runs etcd {version}: etcd and Synod cannot be mixed in one cluster, because their peer protocols \
+         differ. If this member was added to the etcd cluster, remove it there (etcdctl member remove); then move the data to a \
+         new cluster with `synod migrate`"
+    )
 }
 
 /// The body of a page on a member's peer port.
@@ -222,20 +268,31 @@ pub(super) async fn fetch(
 ) -> Result<String, String> {
     let asking = async {
         let mut stream = security.dial(address).await?;
-        let request = format!("GET {path} HTTP/1.1\r\nHost: {}\r\n\r\n", address.certified_host());
+        let host = address.certified_host();
+        let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         stream.flush().await?;
-        let mut answer = String::new();
-        stream.take(PAGE_BYTES_MAX).read_to_string(&mut answer).await?;
-        Ok::<String, std::io::Error>(answer)
+        let (mut answer, mut stream) = (Vec::new(), stream.take(PAGE_BYTES_MAX));
+        // etcd may keep the connection open for seconds after its response.
+        while !is_complete(&answer) && stream.read_buf(&mut answer).await? > 0 {}
+        Ok::<String, std::io::Error>(String::from_utf8_lossy(&answer).into_owned())
     };
     let answer = timeout(patience, asking).await.map_err(|_| format!("no answer within {patience:?}"))?;
     let answer = answer.map_err(|error| error.to_string())?;
     let (head, body) = answer.split_once("\r\n\r\n").ok_or("this is not HTTP")?;
     if head.split(' ').nth(1) != Some("200") {
-        return Err("it is no member of a Synod cluster, or an older one".to_owned());
+        return Err(NOT_SYNOD.to_owned());
     }
     Ok(body.to_owned())
+}
+
+/// Whether an HTTP response has all the bytes of its content-length.
+fn is_complete(response: &[u8]) -> bool {
+    let Some(end) = response.windows(4).position(|four| four == b"\r\n\r\n") else { return false };
+    let head = String::from_utf8_lossy(&response[..end]).to_ascii_lowercase();
+    let length =
+        head.lines().find_map(|line| line.strip_prefix("content-length:")?.trim().parse::<usize>().ok());
+    length.is_some_and(|length| response.len() - end - 4 >= length)
 }
 
 fn parse(body: &str) -> Option<Page> {

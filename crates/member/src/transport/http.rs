@@ -1,6 +1,7 @@
 //! HTTP on the peer port: `GET /version` and `GET /members` for tools, and `GET /synod/cluster` for joining members.
 
 use std::io;
+use std::sync::Once;
 
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -36,6 +37,16 @@ pub(super) async fn answer(
     let mut words = line.split(' ');
     let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     let path = target.split('?').next().unwrap_or_default();
+    if path.starts_with("/raft") {
+        // etcd retries many times a second.
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
+            tracing::warn!(
+                "a member of etcd is connecting to the peer port: etcd and Synod cannot be mixed in one cluster; \
+                 move the data with `synod migrate`"
+            );
+        });
+    }
     let (status, body) = match (whole, method, path) {
         (false, _, _) => ("431 Request Header Fields Too Large", String::new()),
         (_, "GET" | "HEAD", "/version") => ("200 OK", inbound.version_json()),
