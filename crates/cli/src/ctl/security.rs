@@ -46,7 +46,7 @@ impl Security {
     }
 
     /// Whether any of the flags is set: then endpoints without a scheme have TLS.
-    pub(super) fn is_wanted(&self) -> bool {
+    pub(crate) fn is_wanted(&self) -> bool {
         self.cacert.is_some()
             || self.cert.is_some()
             || self.key.is_some()

@@ -82,7 +82,7 @@ pub(super) fn seconds(word: &str) -> Result<f64, String> {
 
 /// An endpoint `HOST:PORT`. The host name is resolved for each new connection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Endpoint {
+pub(crate) struct Endpoint {
     authority: String,
     given: String,
     /// Whether the scheme says that it has TLS; `None` without a scheme.
@@ -90,7 +90,7 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    pub(super) fn parse(word: &str) -> Result<Endpoint> {
+    pub(crate) fn parse(word: &str) -> Result<Endpoint> {
         let word = word.trim();
         if word.starts_with("unix") {
             bail!(

@@ -35,19 +35,12 @@ pub(crate) fn fill_in(values: &mut Values, suffix: &str) -> Result<()> {
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let own = own(values);
     let found = match way {
-        "discovery-srv" => runtime.block_on(records::find(values, &own)).context("--discovery-srv")?,
-        _ => runtime.block_on(registry::join(values, &own)).context("--discovery-token")?,
+        "discovery-srv" => runtime.block_on(records::find(values)).context("--discovery-srv")?,
+        _ => runtime.block_on(registry::join(values)).context("--discovery-token")?,
     };
     runtime.shutdown_background();
     tracing::info!(cluster = found, "discovered the members");
     values.set("initial-cluster", &found)?;
     Ok(())
-}
-
-/// This member's own part of the list: `NAME=URL` for each URL at which the others reach it.
-fn own(values: &Values) -> Vec<String> {
-    let urls = values.get("initial-advertise-peer-urls").split(',').map(str::trim);
-    urls.map(|url| format!("{}={url}", values.get("name"))).collect()
 }

@@ -145,6 +145,10 @@ const HONOURED: &[Flag] = honoured! {
     "discovery-token" = "",
     /// Where that other cluster is
     "discovery-endpoints" = "",
+    /// Timeout for connecting to that cluster
+    "discovery-dial-timeout" = "2s",
+    /// Timeout of a request to that cluster
+    "discovery-request-timeout" = "5s",
     /// User of that cluster, as NAME or NAME:PASSWORD
     "discovery-user" = "",
     /// Password of --discovery-user

@@ -95,9 +95,7 @@ const TOLD: &[Flag] = told! {
     "proxy-dial-timeout" = "1000",
     "proxy-write-timeout" = "5000",
     "proxy-read-timeout" = "0",
-    /// the discovery service is given 5 s for each answer
-    "discovery-dial-timeout" = "2s",
-    "discovery-request-timeout" = "5s",
+    /// a dead connection is detected by --discovery-request-timeout
     "discovery-keepalive-time" = "2s",
     "discovery-keepalive-timeout" = "6s",
     /// the log is always structured; see --log-format
