@@ -10,8 +10,9 @@ use synod_api::mvccpb::Event;
 use synod_api::mvccpb::event::EventType;
 use synod_core::{Audience, NodeId};
 use synod_kv::Store;
-use synod_kv::op::{DeleteRange, Op, Put, Txn, TxnOp};
+use synod_kv::op::{AlarmAction, DeleteRange, Op, Put, Txn, TxnOp};
 
+use crate::contents::Contents;
 use crate::error::Error;
 
 /// Keys per step when compacted versions are removed from memory.
@@ -30,6 +31,10 @@ impl Follower {
         let mut follower = Follower { store };
         // The source has decided already what its quota allows.
         follower.apply(Op::SetQuota { bytes: 0 });
+        // Alarms would refuse the writes that follow, and belong to the source's members.
+        for alarm in Contents::of(&follower.store).alarms {
+            follower.apply(Op::Alarm(AlarmAction::Deactivate(alarm)));
+        }
         follower
     }
 
@@ -39,11 +44,6 @@ impl Follower {
         &self.store
     }
 
-    /// The same, for freezing a view of it.
-    pub fn store_mut(&mut self) -> &mut Store {
-        &mut self.store
-    }
-
     /// The leases that these events refer to and that the store does not have yet: see [`Follower::grant`].
     #[must_use]
     pub fn missing_leases(&self, events: &[Event]) -> BTreeSet<i64> {
@@ -51,9 +51,14 @@ impl Follower {
         leases.filter(|id| *id != 0 && self.store.leases().get(*id).is_none()).collect()
     }
 
-    /// Adds a lease.
+    /// Adds a lease, or corrects its time to live: a lease may have been revoked and granted again with the same id.
+    /// `ttl` is 0 for a lease that the source no longer has.
     pub fn grant(&mut self, id: i64, ttl: i64) {
-        self.apply(Op::LeaseGrant { id, ttl: ttl.max(1) });
+        match self.store.leases().get(id) {
+            None => self.apply(Op::LeaseGrant { id, ttl: ttl.max(1) }),
+            Some(lease) if ttl > 0 && lease.ttl != ttl => self.store.import_lease_ttl(id, ttl),
+            Some(_) => {}
+        }
     }
 
     /// Removes the leases that are not in `alive`, if no key is attached to them. A lease that ended while it had keys has
@@ -91,18 +96,12 @@ impl Follower {
             if revision != self.store.revision() + 1 {
                 let has = self.store.revision();
                 return Err(Error::unfit(format!(
-                    "the events go on at revision {revision}, and the store has {has}"
+                    "the events continue at revision {revision}, and the store has {has}"
                 )));
             }
-            self.apply(match steps.pop() {
-                Some(TxnOp::Put(put)) if steps.is_empty() => Op::Put(put),
-                last => {
-                    steps.extend(last);
-                    Op::Txn(Txn { success: steps, ..Txn::default() })
-                }
-            });
-            if revision != self.store.revision() {
-                return Err(Error::unfit(format!("the write of revision {revision} changes nothing here")));
+            let applied = self.store.import_revision(&Txn { success: steps, ..Txn::default() });
+            if applied.is_err() || revision != self.store.revision() {
+                return Err(Error::unfit(format!("the write of revision {revision} does not fit the copy")));
             }
         }
         Ok(())
@@ -136,6 +135,7 @@ impl Follower {
 #[cfg(test)]
 mod tests {
     use synod_api::mvccpb::KeyValue;
+    use synod_kv::op::{Alarm, AlarmKind};
 
     use super::*;
 
@@ -179,6 +179,16 @@ mod tests {
         copy.compact(3);
         assert_eq!(copy.store().view().hash_kv(0), source.store().view().hash_kv(0));
         assert_eq!(copy.finish().digest(), source.finish().digest());
+    }
+
+    /// A source with an alarm is followed, and the copy has no alarm.
+    #[test]
+    fn alarms_are_dropped() {
+        let mut source = Follower::new(Store::new());
+        source.apply(Op::Alarm(AlarmAction::Activate(Alarm { member: 1, kind: AlarmKind::NoSpace })));
+        let mut copy = Follower::new(source.store);
+        copy.follow(vec![event(EventType::Put, 2, "a", 0)]).expect("the alarm was disarmed meanwhile");
+        assert!(Contents::of(copy.store()).alarms.is_empty());
     }
 
     /// A gap, and a deletion of a key that does not exist, show that the copy is not what the source has.

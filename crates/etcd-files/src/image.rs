@@ -5,7 +5,7 @@
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -212,7 +212,7 @@ impl Image {
         Saved { writer: self.writer(), hash: Some(Sha256::new()), rest: Bytes::new() }
     }
 
-    /// Writes that file. It has its name only when it is whole.
+    /// Writes that file. Only its owner can read it, and it gets its name only when it is complete.
     ///
     /// # Errors
     /// What the system said.
@@ -220,7 +220,10 @@ impl Image {
         let mut part = path.as_os_str().to_owned();
         part.push(".part");
         let part = PathBuf::from(part);
-        let written = File::create(&part).and_then(|mut file| {
+        // A leftover would keep its mode, or lead elsewhere as a link.
+        let _ = std::fs::remove_file(&part);
+        let created = File::options().write(true).create_new(true).mode(0o600).open(&part);
+        let written = created.and_then(|mut file| {
             self.saved().try_for_each(|piece| file.write_all(&piece))?;
             file.sync_all()?;
             std::fs::rename(&part, path)

@@ -1,9 +1,10 @@
 //! Following the source until the copy is up to date, and the change-over.
 //!
-//! Several processes can follow one source, one for each member of the new cluster. The alarm that stops writes tells all of
-//! them to change over, at the same revision, so the folders that they prepare belong to one cluster.
+//! Several processes can follow one source, one for each member of the new cluster. The alarm that stops writes makes all of
+//! them change over at the same revision, so the data directories that they prepare belong to one cluster.
+//!
+//! A copy that cannot be brought up to date is replaced by a new one. While writes are stopped, a new copy is exact.
 
-use std::cell::Cell;
 use std::io::IsTerminal;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,225 +12,257 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, bail, ensure};
 use synod_api::etcdserverpb::alarm_request::AlarmAction;
 use synod_api::mvccpb::Event;
+use synod_etcd_files::contents::Auth;
 use synod_etcd_files::follow::Follower;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use tokio::sync::oneshot;
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::destination::Destination;
 use super::ends::Ends;
-use super::follow;
 use super::print::{self, say};
-use super::source::{self, Source};
+use super::source::{self, AuthComparison, Outdated, Source};
 use super::target::Connection;
 
 /// The interval of status requests to the source.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Leases, compactions and users are compared, and progress is printed, after this many status requests.
-const LOOKS_PER_ROUND: u32 = 10;
-/// The last writes must arrive within this time after writes were stopped; otherwise the source continues.
-const LAST_WRITES_WAIT: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_millis(500);
+/// Leases and compactions are read, and progress is printed, after this many status requests.
+const POLLS_PER_ROUND: u32 = 10;
+/// After writes were stopped, the watch must deliver missing events within this time; otherwise a new copy is made.
+const EVENTS_WAIT: Duration = Duration::from_secs(10);
+/// Snapshots that one `migrate` takes before it gives up.
+const COPIES_MAX: u32 = 6;
 
-/// The copy, and what is still to be applied to it.
-struct Copy {
-    follower: Follower,
-    events: UnboundedReceiver<Vec<Event>>,
-    /// Counts the changes of users and roles; only a snapshot has the passwords.
-    users: Option<u64>,
+/// One run of `migrate --from`.
+struct Migration<'a> {
+    connection: &'a Connection,
+    source: Source<'a>,
+    destination: Arc<Destination>,
+    /// Whether the change-over was requested here.
+    is_requested: watch::Receiver<bool>,
+    /// Since when the source refuses writes, as far as this process knows.
+    stopped_at: Option<Instant>,
+    /// Whether this process has raised the alarm, or tried to.
+    owns_alarm: bool,
+    copies: u32,
 }
 
-/// Copies and follows the source, and changes over when it is time.
-pub(super) async fn follow(connection: &Connection, now: bool, destination: Destination) -> Result<()> {
-    let (mut ends, destination) = (Ends::new()?, Arc::new(destination));
-    let has_stopped = Cell::new(false);
+/// The copy, and the events that are still to be applied to it.
+struct Replica {
+    follower: Follower,
+    auth: Auth,
+    events: UnboundedReceiver<Vec<Event>>,
+    /// Whether writes were stopped before its snapshot was taken.
+    is_final: bool,
+}
+
+/// Copies and follows the source, and changes over when requested. `disarm` is the command that resumes the source's writes.
+pub(super) async fn follow(
+    connection: &Connection,
+    now: bool,
+    destination: Destination,
+    disarm: &str,
+) -> Result<()> {
+    let mut source = Source::connect(connection).await?;
+    destination.check_members(&source.members().await?)?;
+    let mut ends = Ends::new()?;
+    let mut migration = Migration {
+        connection,
+        source,
+        destination: Arc::new(destination),
+        is_requested: request(now),
+        stopped_at: None,
+        owns_alarm: false,
+        copies: 0,
+    };
     let outcome = tokio::select! {
-        outcome = migrate(connection, now, &destination, &has_stopped) => outcome,
+        outcome = migration.run() => outcome,
         _ = ends.asked() => Err(anyhow!("interrupted; nothing was changed over")),
     };
-    if outcome.is_err() && has_stopped.get() {
-        let resuming =
-            async { Source::connect(connection).await?.stop_writes(AlarmAction::Deactivate).await };
-        match resuming.await {
+    if outcome.is_ok() {
+        say(&format!(
+            "next: {}; then let the clients use the new cluster",
+            migration.destination.next_step()
+        ));
+        say(&format!(
+            "to go back: `{disarm}`; the source then continues without what was written to the new cluster"
+        ));
+        say(
+            "to keep those writes too, migrate the new cluster with --into FILE, and restore that file with etcdutl",
+        );
+        return Ok(());
+    }
+    migration.destination.abandon();
+    if migration.owns_alarm {
+        let resumed = tokio::select! {
+            resumed = migration.source.stop_writes(AlarmAction::Deactivate) => resumed,
+            _ = ends.asked() => Err(anyhow!("interrupted")),
+        };
+        match resumed {
             Ok(()) => say("the source accepts writes again"),
-            Err(error) => print::complain(&error.context(format!(
-                "the source still refuses writes; `synod --endpoints {} alarm disarm` lets it go on",
-                names(connection)
-            ))),
+            Err(error) => {
+                print::complain(&error.context(format!("the source still refuses writes; run `{disarm}`")))
+            }
         }
     }
     outcome
 }
 
-fn names(connection: &Connection) -> String {
-    connection.endpoints.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+/// Becomes true when the change-over is requested: at once, or when Enter is pressed. Without a terminal, another
+/// process that follows the same source must request it.
+fn request(now: bool) -> watch::Receiver<bool> {
+    let (sender, is_requested) = watch::channel(now);
+    if !now && std::io::stdin().is_terminal() {
+        // A thread of its own, because a read from a terminal cannot be cancelled.
+        std::thread::spawn(move || {
+            sender.send_replace(std::io::stdin().read_line(&mut String::new()).is_ok_and(|read| read > 0));
+        });
+    }
+    is_requested
 }
 
-async fn migrate(
-    connection: &Connection,
-    now: bool,
-    destination: &Arc<Destination>,
-    has_stopped: &Cell<bool>,
-) -> Result<()> {
-    let mut source = Source::connect(connection).await?;
-    let mut wish = wish(now);
-    loop {
-        source.standing().await?;
-        let users = source.auth_revision().await?;
-        let follower = source.copy(&destination.beside()).await?;
+impl Migration<'_> {
+    async fn run(&mut self) -> Result<()> {
+        loop {
+            self.copies += 1;
+            match self.attempt().await {
+                Err(error) if error.is::<Outdated>() && self.copies < COPIES_MAX => {
+                    say(&format!("copying again: {error}"));
+                    self.destination.clear();
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Takes one copy, and changes over with it.
+    async fn attempt(&mut self) -> Result<()> {
+        if self.source.status().await?.is_stopped {
+            self.stopped_at.get_or_insert_with(Instant::now);
+        }
+        let is_final = self.stopped_at.is_some();
+        let (follower, auth) = self.source.copy(self.destination.scratch()?).await?;
         let revision = follower.store().revision();
         say(&format!("copied {} keys at revision {revision}", follower.store().keys_held()));
         let (sender, events) = unbounded_channel();
-        let mut copy = Copy { follower, events, users };
-        let is_current = tokio::select! {
-            error = follow::events(connection, revision + 1, source::ALL.into(), source::ALL.into(), sender) => return Err(error),
-            outcome = async {
-                let is_stopped = match copy.catch_up(&mut source, &mut wish).await? {
-                    Some(is_stopped) => is_stopped,
-                    None => return Ok(false),
-                };
-                let begun = Instant::now();
-                if !is_stopped {
-                    has_stopped.set(true);
-                    source.stop_writes(AlarmAction::Activate).await?;
-                }
-                copy.change_over(&mut source, destination).await?;
-                say(&format!("the source has refused writes for {:.1} s", begun.elapsed().as_secs_f64()));
-                Ok::<_, anyhow::Error>(true)
-            } => outcome?,
+        let mut replica = Replica { follower, auth, events, is_final };
+        let watching = source::watch(self.connection, revision + 1, sender);
+        let following = async {
+            if !is_final {
+                self.follow(&mut replica).await?;
+            }
+            self.complete(&mut replica).await
         };
-        if is_current {
-            say(&format!("next: {}; then let the clients use the new cluster", destination.next_step()));
-            say(&format!(
-                "to go back: `synod --endpoints {} alarm disarm`; the source then continues without what was written to the new cluster",
-                names(connection)
-            ));
-            return Ok(());
+        tokio::select! {
+            error = watching => return Err(error),
+            followed = following => followed?,
         }
-        say("users or roles have changed: copying again, because only a snapshot contains passwords");
+        self.write_and_verify(replica.follower).await?;
+        let pause = self.stopped_at.map(|at| at.elapsed()).unwrap_or_default();
+        say(&format!("the source has refused writes for {:.1} s", pause.as_secs_f64()));
+        Ok(())
     }
-}
 
-/// Resolves when the change-over is requested: at once, or when Enter is pressed.
-fn wish(now: bool) -> oneshot::Receiver<()> {
-    let (sender, wish) = oneshot::channel();
-    if now {
-        let _ = sender.send(());
-        return wish;
-    }
-    // A thread of its own, because nothing can end a read from a terminal.
-    std::thread::spawn(move || {
-        if std::io::stdin().is_terminal()
-            && std::io::stdin().read_line(&mut String::new()).is_ok_and(|read| read > 0)
-        {
-            let _ = sender.send(());
-        } else {
-            // Another process that follows the same source may change over.
-            std::mem::forget(sender);
-        }
-    });
-    wish
-}
-
-impl Copy {
-    /// Follows the source until the copy is up to date and the change-over is wanted, or until another process has stopped the
-    /// source's writes, which is returned. Nothing if a new copy is needed.
-    async fn catch_up(
-        &mut self,
-        source: &mut Source<'_>,
-        wish: &mut oneshot::Receiver<()>,
-    ) -> Result<Option<bool>> {
-        let mut looks = interval(LOOK_EVERY);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut count, mut seen, mut is_wanted, mut has_asked) = (0u32, i64::MAX, false, false);
+    /// Follows the source until its writes are stopped: by another process, or by this one when the change-over is
+    /// requested and the copy is up to date.
+    async fn follow(&mut self, replica: &mut Replica) -> Result<()> {
+        let mut polls = interval(POLL_EVERY);
+        polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut count, mut seen, mut has_prompted) = (0u32, i64::MAX, false);
         loop {
             tokio::select! {
-                Some(events) = self.events.recv() => source.apply(&mut self.follower, events).await?,
-                asked = &mut *wish, if !is_wanted => is_wanted = asked.is_ok(),
-                _ = looks.tick() => {
-                    let revision = self.follower.store().revision();
-                    let is_current = revision >= seen;
-                    let standing = source.standing().await?;
-                    seen = standing.revision;
-                    if count.is_multiple_of(LOOKS_PER_ROUND) {
-                        say(&format!("at revision {revision}; the source is {} ahead", (seen - revision).max(0)));
-                        source.leases(&mut self.follower).await?;
-                        source.compact(&mut self.follower).await?;
-                    }
-                    count += 1;
-                    if is_current && !has_asked && !is_wanted && std::io::stdin().is_terminal() {
-                        has_asked = true;
-                        say("up to date. Press Enter to change over: the source will refuse writes from then on");
-                    }
-                    if standing.is_stopped || (is_current && is_wanted) {
-                        let is_same = source.auth_revision().await? == self.users;
-                        return Ok(is_same.then_some(standing.is_stopped));
-                    }
+                Some(events) = replica.events.recv() => {
+                    self.source.apply(&mut replica.follower, events).await?;
+                    continue;
                 }
+                _ = polls.tick() => {}
+            }
+            let revision = replica.follower.store().revision();
+            let (is_current, is_requested) = (revision >= seen, *self.is_requested.borrow());
+            let status = self.source.status().await?;
+            seen = status.revision;
+            if count.is_multiple_of(POLLS_PER_ROUND) {
+                say(&format!("at revision {revision}; the source is {} ahead", (seen - revision).max(0)));
+                self.source.prune_leases(&mut replica.follower).await?;
+                self.source.compact(&mut replica.follower).await?;
+            }
+            count += 1;
+            if status.is_stopped {
+                self.stopped_at = Some(Instant::now());
+                return Ok(());
+            }
+            if is_current && is_requested {
+                // A new copy costs no pause yet. If users change all the time, only one during the pause helps.
+                if self.copies <= COPIES_MAX / 2 {
+                    check_auth(self.source.compare_auth(&replica.auth).await?)?;
+                }
+                (self.stopped_at, self.owns_alarm) = (Some(Instant::now()), true);
+                return self.source.stop_writes(AlarmAction::Activate).await;
+            }
+            if is_current && !has_prompted && std::io::stdin().is_terminal() {
+                has_prompted = true;
+                say("up to date. Press Enter to change over: the source will refuse writes from then on");
             }
         }
     }
 
-    /// Applies the last writes, compares both sides, and writes the destination.
-    async fn change_over(&mut self, source: &mut Source<'_>, destination: &Arc<Destination>) -> Result<()> {
-        let last = source.last_revision().await?;
-        let rest = async {
-            while self.follower.store().revision() < last {
-                let Some(events) = self.events.recv().await else { bail!("the watch has ended") };
-                source.apply(&mut self.follower, events).await?;
+    /// Applies the last changes of a source whose writes are stopped.
+    async fn complete(&mut self, replica: &mut Replica) -> Result<()> {
+        match self.source.compare_auth(&replica.auth).await? {
+            AuthComparison::Unknown if !replica.is_final => {
+                bail!(Outdated("this version of etcd does not report changes of users and roles".to_owned()))
             }
-            Ok(())
-        };
-        timeout(LAST_WRITES_WAIT, rest)
-            .await
-            .map_err(|_| anyhow!("the last writes did not arrive in time"))??;
-        source.leases(&mut self.follower).await?;
-        source.compact(&mut self.follower).await?;
-        ensure!(
-            source.auth_revision().await? == self.users,
-            "users or roles have changed just now: start again"
-        );
+            comparison => check_auth(comparison)?,
+        }
+        let (last, follower) = (self.source.last_revision().await?, &mut replica.follower);
+        while follower.store().revision() < last {
+            let Ok(Some(events)) = timeout(EVENTS_WAIT, replica.events.recv()).await else {
+                bail!(Outdated("the last writes did not arrive in time".to_owned()))
+            };
+            self.source.apply(follower, events).await?;
+        }
+        if !replica.is_final {
+            // All of them: no event shows that a lease was granted again with another time to live.
+            let alive = self.source.prune_leases(follower).await?;
+            self.source.read_leases(follower, alive).await?;
+        }
+        self.source.compact(follower).await
+    }
 
-        let follower = std::mem::replace(&mut self.follower, Follower::new(synod_kv::Store::new()));
+    /// Writes the destination, while both sides compute their hashes.
+    async fn write_and_verify(&mut self, follower: Follower) -> Result<()> {
         let mut store = follower.finish();
-        let (view, keys, leases) = (store.freeze_view(), store.keys_held(), store.leases().len());
+        let (last, keys, leases) = (store.revision(), store.keys_held(), store.leases().len());
+        let (view, destination) = (store.freeze_view(), self.destination.clone());
         let ours = spawn_blocking(move || view.hash_kv(last));
-        // The source needs a while for its hash.
-        let filling = spawn_blocking({
-            let destination = destination.clone();
-            move || destination.fill(store)
-        });
-        let theirs = source.hash_kv(last).await;
+        let filling = spawn_blocking(move || destination.fill(store));
+        let theirs = self.source.hash_kv().await;
         filling.await??;
-        let compared = theirs.map(|theirs| (theirs, ours));
-        let compared = match compared {
-            Ok((theirs, ours)) => {
-                let ours = ours.await??;
-                let is_equal = (ours.hash, ours.compact_revision) == (theirs.hash, theirs.compact_revision);
-                match is_equal {
-                    true => Ok(ours.hash),
-                    false => Err(anyhow!(
-                        "HashKV differs at revision {last}: {} here, {} at the source (compacted at {} and {}); please report it",
-                        ours.hash,
-                        theirs.hash,
-                        ours.compact_revision,
-                        theirs.compact_revision
-                    )),
-                }
-            }
-            Err(error) => Err(error),
-        };
-        match compared {
-            Ok(hash) => {
-                say(&format!(
-                    "changed over at revision {last}: {keys} keys, {leases} leases; HashKV is {hash} on both sides"
-                ));
-                Ok(())
-            }
-            Err(error) => {
-                destination.clear();
-                Err(error)
-            }
+        let (ours, theirs) = (ours.await??, theirs?);
+        // The process that stopped the writes may have failed, and resumed them.
+        ensure!(
+            self.source.last_revision().await? == last && self.source.status().await?.is_stopped,
+            "the source accepts writes again, because its alarm was disarmed during the change-over; start again"
+        );
+        // A compaction at revision 1 removes nothing, and no read shows it.
+        if (ours.hash, ours.compact_revision.max(1)) != (theirs.hash, theirs.compact_revision.max(1)) {
+            bail!(Outdated(format!(
+                "HashKV differs at revision {last}: {} here, {} at the source (compacted at {} and {})",
+                ours.hash, theirs.hash, ours.compact_revision, theirs.compact_revision
+            )));
         }
+        say(&format!(
+            "changed over at revision {last}: {keys} keys, {leases} leases; HashKV is {} on both sides",
+            ours.hash
+        ));
+        Ok(())
     }
+}
+
+fn check_auth(comparison: AuthComparison) -> Result<()> {
+    if comparison == AuthComparison::Changed {
+        bail!(Outdated("users or roles have changed, and only a snapshot contains passwords".to_owned()));
+    }
+    Ok(())
 }

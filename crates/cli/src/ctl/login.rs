@@ -31,6 +31,13 @@ impl std::fmt::Debug for Login {
 }
 
 impl Login {
+    /// The user's name, without a password.
+    pub(super) fn name(&self) -> Option<&str> {
+        let user = self.user.as_deref().filter(|user| !user.is_empty())?;
+        let has_password = self.password.as_deref().is_some_and(|password| !password.is_empty());
+        if has_password { Some(user) } else { user.split(':').next() }
+    }
+
     /// Makes all connections of this process in the user's name.
     pub(crate) fn register(&self) -> Result<()> {
         if let Some((name, password)) = identity(self.user.as_deref(), self.password.as_deref(), "")? {

@@ -2,9 +2,10 @@
 //!
 //! A running etcd is copied with a snapshot and followed with a watch, until the copy is up to date. The change-over then makes
 //! the source refuse writes with the alarm that etcd has for damaged clusters, waits for the last write, compares HashKV of
-//! both sides, and founds the new cluster. Taking the alarm down is the way back.
+//! both sides, and founds the new cluster. Disarming the alarm is the way back.
 //!
-//! `source` talks to the running cluster, `change_over` does the last steps, and `destination` is where the contents go.
+//! `source` talks to the running cluster, `change_over` follows it and does the last steps, `destination` is where the contents
+//! go, `split` checks the members of the new cluster, and `command_line` prints the commands that come next.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,10 +15,11 @@ use clap::Args;
 use synod_etcd_files::folder::{Folder, Until};
 use synod_member::config::usage;
 
-use super::change_over;
 use super::destination::Destination;
 use super::print::{self, say};
+use super::split::FewerMembers;
 use super::target::{Connection, Target};
+use super::{change_over, command_line};
 
 /// `synod migrate`
 #[derive(Args)]
@@ -28,10 +30,10 @@ pub(crate) struct Migrate {
     /// The running etcd cluster to copy and to follow
     #[arg(long, value_name = "ENDPOINTS", value_delimiter = ',', required_unless_present = "from_dir")]
     from: Vec<String>,
-    /// The data folder of a stopped member of etcd
+    /// The data directory of a stopped member of etcd
     #[arg(long, value_name = "DIR", conflicts_with = "from")]
     from_dir: Option<PathBuf>,
-    /// The folder of its log, if it is a separate one (etcd's --wal-dir)
+    /// The directory of its log, if it is a separate one (etcd's --wal-dir)
     #[arg(long, value_name = "DIR", requires = "from_dir")]
     wal_dir: Option<PathBuf>,
     /// Use all entries of its log, even if they may never have been committed: for a cluster that has lost its majority
@@ -40,16 +42,24 @@ pub(crate) struct Migrate {
     /// Change over as soon as the copy is up to date, without being asked to
     #[arg(long, requires = "from")]
     now: bool,
+    /// Allow a new cluster that keeps some members of the source and leaves out the others
+    #[arg(long)]
+    fewer_members: bool,
     /// Save the contents as a snapshot, for `synod snapshot restore` or `etcdutl snapshot restore`
     #[arg(long, value_name = "FILE")]
     into: Option<PathBuf>,
-    /// Prepare the data folder of a member of the new cluster: the flags that it will be served with
+    /// Prepare the data directory of a member of the new cluster: the flags that it will be served with
     #[arg(last = true, value_name = "FLAGS")]
     flags: Vec<String>,
 }
 
 pub(super) async fn run(target: &Target, migrate: &Migrate) -> Result<ExitCode> {
-    let Some(destination) = Destination::new(migrate.into.as_deref(), &migrate.flags)? else {
+    // Members of a cluster without a majority are left out as a matter of course.
+    let fewer = match migrate.fewer_members || migrate.uncommitted {
+        true => FewerMembers::Intended,
+        false => FewerMembers::Refused,
+    };
+    let Some(destination) = Destination::new(migrate.into.as_deref(), &migrate.flags, fewer)? else {
         print::plain(usage("synod migrate --from ENDPOINTS --").as_bytes());
         return Ok(ExitCode::SUCCESS);
     };
@@ -57,7 +67,8 @@ pub(super) async fn run(target: &Target, migrate: &Migrate) -> Result<ExitCode> 
         Some(folder) => read_folder(migrate, folder, &destination)?,
         None => {
             let target = Target { endpoints: migrate.from.clone(), ..target.clone() };
-            change_over::follow(&Connection::new(&target)?, migrate.now, destination).await?;
+            let disarm = command_line::disarm(&target);
+            change_over::follow(&Connection::new(&target)?, migrate.now, destination, &disarm).await?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -91,7 +102,8 @@ fn read_folder(migrate: &Migrate, path: &Path, destination: &Destination) -> Res
             holding.beyond
         ));
     }
-    destination.fill(store)?;
+    destination.check_members(&Vec::from_iter(contents.members.into_values()))?;
+    destination.fill(store).inspect_err(|_| destination.clear())?;
     say(&format!("next: {}", destination.next_step()));
     Ok(())
 }

@@ -54,6 +54,15 @@ impl Security {
             || self.is_forced
     }
 
+    /// The flags that give these settings in any working directory.
+    pub(super) fn flags(&self) -> impl Iterator<Item = String> {
+        let files = [("cacert", &self.cacert), ("cert", &self.cert), ("key", &self.key)];
+        let files = files.into_iter().filter_map(|(flag, path)| {
+            Some(format!("--{flag}={}", std::path::absolute(path.as_ref()?).ok()?.display()))
+        });
+        files.chain(self.insecure_skip_tls_verify.then(|| "--insecure-skip-tls-verify".to_owned()))
+    }
+
     pub(crate) fn open(&self) -> Result<Arc<ClientSide>> {
         let identity = match (&self.cert, &self.key) {
             (Some(cert), Some(key)) => Some((cert.clone(), key.clone())),

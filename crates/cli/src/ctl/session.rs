@@ -108,7 +108,6 @@ impl<'a> Session<'a> {
     }
 
     /// A call with a stream of responses. It is retried only until the first of them.
-    #[expect(dead_code, reason = "migrate is about to use it")]
     pub(super) async fn download<M: Message + Default>(
         &mut self,
         method: Method,

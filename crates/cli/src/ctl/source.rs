@@ -1,182 +1,262 @@
-//! What `migrate` asks of the running cluster.
+//! The requests of `migrate` to the running cluster.
 
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
 use std::ops::ControlFlow;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
-use bytes::Bytes;
+use anyhow::{Context, Result, anyhow, bail};
+use futures_util::future::try_join_all;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_api::etcdserverpb::alarm_request::AlarmAction;
 use synod_api::mvccpb::Event;
+use synod_etcd_files::contents::Auth;
 use synod_etcd_files::follow::Follower;
 use synod_etcd_files::image::{self, Hash};
-use synod_load::client::{CallError, Client};
+use tokio::sync::mpsc::UnboundedSender;
 
-use super::follow::watch;
 use super::print::{self, say};
-use super::target::{Connection, explain};
+use super::session::Session;
+use super::target::{Connection, refusal};
 
-/// The alarm that stops writes carries this number in place of a member's: "synod" in ASCII.
+/// The alarm that stops writes carries this number in place of a member id: "synod" in ASCII.
 const MARK: u64 = 0x73_796e_6f64;
-/// Between two messages about progress.
-const TELL_EVERY: Duration = Duration::from_secs(2);
-/// An answer about a compacted watch comes within this time.
-const COMPACTED_WAIT: Duration = Duration::from_millis(300);
-/// All keys.
-pub(super) const ALL: &[u8] = b"\0";
+/// The interval of progress messages.
+const REPORT_EVERY: Duration = Duration::from_secs(2);
+/// The time for which `migrate` retries an unavailable source, unless `--command-timeout` is longer.
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
+/// Connections over which `migrate` reads the leases of the source.
+const LEASE_READERS_MAX: usize = 16;
+/// Another connection is opened for so many leases.
+const LEASES_PER_READER: usize = 64;
+/// The first key, and as the end of a range, all keys.
+const ALL: &[u8] = b"\0";
+
+/// The reason why a copy cannot be brought up to date. A new copy can.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Outdated(pub(super) String);
 
 /// The running cluster.
 pub(super) struct Source<'a> {
     connection: &'a Connection,
-    client: Client,
+    session: Session<'a>,
 }
 
-/// What a member says of itself.
-pub(super) struct Standing {
+pub(super) struct SourceStatus {
     pub(super) revision: i64,
-    /// Whether writes have been stopped for a migration, perhaps by another process that follows the same cluster.
+    /// Whether writes are stopped for a migration, perhaps by another process that follows the same cluster.
     pub(super) is_stopped: bool,
+}
+
+/// How the users and roles of a copy compare with the source's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum AuthComparison {
+    Equal,
+    Changed,
+    /// etcd 3.4 does not report a changed password.
+    Unknown,
+}
+
+/// Requests have no time limit, because a snapshot or a hash takes as long as the store is large, and delays other
+/// requests. The session's pings detect a member that hangs.
+fn patient<'a>(connection: &Connection, mut session: Session<'a>) -> Session<'a> {
+    session.timeout = None;
+    session.patience = Some(OUTAGE_MAX.max(connection.timeout));
+    session
+}
+
+/// Sends all events from a revision on. Returns only when that is impossible.
+pub(super) async fn watch(
+    connection: &Connection,
+    start_revision: i64,
+    events: UnboundedSender<Vec<Event>>,
+) -> anyhow::Error {
+    let create = pb::WatchCreateRequest {
+        key: ALL.into(),
+        range_end: ALL.into(),
+        start_revision,
+        ..Default::default()
+    };
+    let mut error = anyhow!("the watch of the source has ended");
+    let mut session = patient(connection, Session::lazy(connection));
+    let watching = session.watch(create, |response| {
+        if response.compact_revision > 0 {
+            error = Outdated("the source compacted its history faster than it could be followed".to_owned())
+                .into();
+        } else if response.canceled {
+            error = anyhow!("the source cancelled the watch: {}", response.cancel_reason);
+        }
+        events.send(response.events).map_or(ControlFlow::Break(()), ControlFlow::Continue)
+    });
+    watching.await.err().unwrap_or(error)
+}
+
+/// The granted time to live of a lease; 0 if it does not exist.
+async fn granted_ttl(session: &mut Session<'_>, id: i64) -> Result<i64> {
+    let request = pb::LeaseTimeToLiveRequest { id, keys: false };
+    Ok(session.call::<pb::LeaseTimeToLiveResponse>(Method::LeaseTimeToLive, &request).await?.granted_ttl)
 }
 
 impl<'a> Source<'a> {
     pub(super) async fn connect(connection: &'a Connection) -> Result<Source<'a>> {
-        Ok(Source { connection, client: connection.connect().await? })
+        Ok(Source { connection, session: patient(connection, Session::open(connection).await?) })
     }
 
-    /// Copies everything, through a file that has no name and so never remains.
-    pub(super) async fn copy(&mut self, path: &Path) -> Result<Follower> {
-        let unwritable = || format!("cannot write {}", path.display());
-        let options = File::options().read(true).write(true).create_new(true).open(path);
-        let mut file = options.with_context(unwritable)?;
-        std::fs::remove_file(path).with_context(unwritable)?;
-        let (mut bytes, mut told, mut failed) = (0u64, Instant::now(), None);
-        let take = |answer: pb::SnapshotResponse| {
-            bytes += answer.blob.len() as u64;
-            if told.elapsed() >= TELL_EVERY {
-                told = Instant::now();
-                let of = print::size((bytes + answer.remaining_bytes) as i64);
+    /// Copies everything through a temporary file; returns the store, and its users and roles.
+    pub(super) async fn copy(&mut self, mut file: File) -> Result<(Follower, Auth)> {
+        // A snapshot is local to a member. After a linearizable read, this one has all acknowledged changes.
+        self.last_revision().await?;
+        let (mut bytes, mut reported, mut written) = (0u64, Instant::now(), Ok(()));
+        let write = |part: pb::SnapshotResponse| {
+            bytes += part.blob.len() as u64;
+            if reported.elapsed() >= REPORT_EVERY {
+                reported = Instant::now();
+                let of = print::size((bytes + part.remaining_bytes) as i64);
                 say(&format!("copying: {} of {of}", print::size(bytes as i64)));
             }
-            match file.write_all(&answer.blob) {
-                Ok(()) => ControlFlow::Continue(()),
-                Err(error) => {
-                    failed = Some(error);
-                    ControlFlow::Break(())
-                }
-            }
+            written = file.write_all(&part.blob);
+            if written.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };
-        let copied = self.client.stream(Method::Snapshot, &pb::SnapshotRequest::default(), take).await;
-        if let Some(error) = failed {
-            return Err(error).with_context(unwritable);
+        let copied = self.session.download(Method::Snapshot, &pb::SnapshotRequest::default(), write).await;
+        written.context("cannot write the temporary copy of the source next to the destination")?;
+        match copied {
+            Err(error) if bytes > 0 => bail!(Outdated(format!("the snapshot was interrupted: {error:#}"))),
+            copied => copied.map_err(name_the_role)?,
         }
-        copied.map_err(|error| explain(error, ""))?;
-        let read = move || {
-            let db = image::open_file(file, Hash::Checked)?;
-            image::read(&db)
-        };
-        let (store, _) = tokio::task::spawn_blocking(read).await?.context("the snapshot of the source")?;
-        Ok(Follower::new(store))
+        let read = move || image::read(&image::open_file(file, Hash::Checked)?);
+        let read = tokio::task::spawn_blocking(read).await?;
+        let (store, contents) = read.context("cannot read the snapshot of the source")?;
+        Ok((Follower::new(store), contents.auth))
     }
 
-    pub(super) async fn standing(&mut self) -> Result<Standing> {
-        let answer: pb::StatusResponse = self.ask(Method::Status, &pb::StatusRequest {}).await?;
-        let mark = format!("memberID:{MARK} ");
-        let is_stopped = answer.errors.iter().any(|error| error.starts_with(&mark));
-        if !is_stopped && answer.errors.iter().any(|error| error.contains("CORRUPT")) {
+    pub(super) async fn members(&mut self) -> Result<Vec<pb::Member>> {
+        let request = pb::MemberListRequest { linearizable: false };
+        Ok(self.session.call::<pb::MemberListResponse>(Method::MemberList, &request).await?.members)
+    }
+
+    pub(super) async fn status(&mut self) -> Result<SourceStatus> {
+        let status = self.session.call::<pb::StatusResponse>(Method::Status, &pb::StatusRequest {}).await;
+        let status = status.map_err(name_the_role)?;
+        // The text format of protobuf varies its spaces.
+        let mark = format!("memberID:{MARK}");
+        let is_ours = |error: &String| error.split_whitespace().next() == Some(&mark);
+        if status.errors.iter().any(|error| error.contains("CORRUPT") && !is_ours(error)) {
             bail!("the source has a CORRUPT alarm: its members differ; repair it before it is migrated");
         }
-        Ok(Standing { revision: answer.header.map_or(0, |header| header.revision), is_stopped })
+        let revision = status.header.map_or(0, |header| header.revision);
+        Ok(SourceStatus { revision, is_stopped: status.errors.iter().any(is_ours) })
     }
 
-    /// Makes the cluster refuse all writes, or lets it take them again.
+    /// Makes the cluster refuse all writes, or accept them again.
     pub(super) async fn stop_writes(&mut self, action: AlarmAction) -> Result<()> {
         let request =
             pb::AlarmRequest { action: action.into(), member_id: MARK, alarm: pb::AlarmType::Corrupt.into() };
-        self.connection.change::<pb::AlarmResponse>(&mut self.client, Method::Alarm, &request).await?;
-        Ok(())
+        self.session.call::<pb::AlarmResponse>(Method::Alarm, &request).await.map(drop)
     }
 
-    /// The revision after everything that was acknowledged before.
+    /// The revision after all writes that were acknowledged before.
     pub(super) async fn last_revision(&mut self) -> Result<i64> {
-        let request = pb::RangeRequest { key: ALL.into(), ..pb::RangeRequest::default() };
-        let answer: pb::RangeResponse = self.ask(Method::Range, &request).await?;
-        Ok(answer.header.map_or(0, |header| header.revision))
+        Ok(self.read_at(0).await.map_err(name_the_role)?.header.map_or(0, |header| header.revision))
     }
 
-    /// Counts the changes of users and roles. Etcd tells it from 3.5 on.
-    pub(super) async fn auth_revision(&mut self) -> Result<Option<u64>> {
-        match self.client.call::<pb::AuthStatusResponse>(Method::AuthStatus, &pb::AuthStatusRequest {}).await
+    async fn read_at(&mut self, revision: i64) -> Result<pb::RangeResponse> {
+        let request = pb::RangeRequest { key: ALL.into(), revision, count_only: true, ..Default::default() };
+        self.session.call(Method::Range, &request).await
+    }
+
+    pub(super) async fn compare_auth(&mut self, copy: &Auth) -> Result<AuthComparison> {
+        match self.session.call::<pb::AuthStatusResponse>(Method::AuthStatus, &pb::AuthStatusRequest {}).await
         {
-            Ok(answer) => Ok(Some(answer.auth_revision)),
-            Err(CallError::Refused(_)) => Ok(None),
-            Err(error) => Err(explain(error, "")),
+            // A cluster that never had users may be at 0 or 1.
+            Ok(status)
+                if (status.enabled, status.auth_revision.max(1)) == (copy.enabled, copy.revision.max(1)) =>
+            {
+                return Ok(AuthComparison::Equal);
+            }
+            Ok(_) => return Ok(AuthComparison::Changed),
+            Err(error) if refusal(&error).is_some_and(|why| why.contains("unknown method")) => {}
+            Err(error) => return Err(error),
         }
+        let users: pb::AuthUserListResponse =
+            self.session.call(Method::UserList, &pb::AuthUserListRequest {}).await?;
+        let roles: pb::AuthRoleListResponse =
+            self.session.call(Method::RoleList, &pb::AuthRoleListRequest {}).await?;
+        let count = users.users.len() + roles.roles.len() + copy.users.len() + copy.roles.len();
+        Ok(if count == 0 { AuthComparison::Equal } else { AuthComparison::Unknown })
     }
 
-    pub(super) async fn hash_kv(&mut self, revision: i64) -> Result<pb::HashKvResponse> {
-        self.ask(Method::HashKv, &pb::HashKvRequest { revision }).await
+    /// The hash at the current revision. Asked for by its number, a revision that was compacted has the hash from
+    /// before the compaction.
+    pub(super) async fn hash_kv(&mut self) -> Result<pb::HashKvResponse> {
+        self.session.call(Method::HashKv, &pb::HashKvRequest { revision: 0 }).await
     }
 
-    /// Takes over which leases there are.
-    pub(super) async fn leases(&mut self, follower: &mut Follower) -> Result<()> {
-        let answer: pb::LeaseLeasesResponse =
-            self.ask(Method::LeaseLeases, &pb::LeaseLeasesRequest {}).await?;
-        let alive: BTreeSet<i64> = answer.leases.iter().map(|lease| lease.id).collect();
-        let new = alive.iter().copied().filter(|id| follower.store().leases().get(*id).is_none());
-        for id in new.collect::<Vec<_>>() {
-            self.grant(follower, id).await?;
-        }
+    /// Removes the leases that the source no longer has; returns the ids of those that it has.
+    pub(super) async fn prune_leases(&mut self, follower: &mut Follower) -> Result<BTreeSet<i64>> {
+        let list: pb::LeaseLeasesResponse =
+            self.session.call(Method::LeaseLeases, &pb::LeaseLeasesRequest {}).await?;
+        let alive = list.leases.iter().map(|lease| lease.id).collect();
         follower.retain_leases(&alive);
-        Ok(())
+        Ok(alive)
     }
 
-    async fn grant(&mut self, follower: &mut Follower, id: i64) -> Result<()> {
-        let request = pb::LeaseTimeToLiveRequest { id, keys: false };
-        let answer: pb::LeaseTimeToLiveResponse = self.ask(Method::LeaseTimeToLive, &request).await?;
-        follower.grant(id, answer.granted_ttl);
+    /// Reads the time to live of these leases into the copy.
+    pub(super) async fn read_leases(&mut self, follower: &mut Follower, ids: BTreeSet<i64>) -> Result<()> {
+        let ids = Vec::from_iter(ids);
+        let parts = ids.chunks(ids.len().div_ceil(LEASE_READERS_MAX).max(LEASES_PER_READER));
+        let connection = self.connection;
+        let mut more: Vec<_> =
+            (1..parts.len()).map(|_| patient(connection, Session::lazy(connection))).collect();
+        let sessions = std::iter::once(&mut self.session).chain(&mut more);
+        let readers = sessions.zip(parts).map(|(session, ids)| async move {
+            let mut leases = Vec::with_capacity(ids.len());
+            for id in ids {
+                leases.push((*id, granted_ttl(session, *id).await?));
+            }
+            anyhow::Ok(leases)
+        });
+        try_join_all(readers).await?.into_iter().flatten().for_each(|(id, ttl)| follower.grant(id, ttl));
         Ok(())
     }
 
     /// Applies events, after adding the leases that they refer to.
     pub(super) async fn apply(&mut self, follower: &mut Follower, events: Vec<Event>) -> Result<()> {
-        for id in follower.missing_leases(&events) {
-            self.grant(follower, id).await?;
-        }
-        Ok(follower.follow(events)?)
+        let missing = follower.missing_leases(&events);
+        self.read_leases(follower, missing).await?;
+        follower.follow(events).map_err(|error| Outdated(error.to_string()).into())
     }
 
-    /// Compacts as the source did.
+    /// Compacts the copy as far as the source is compacted. No request reports that revision cheaply, so this
+    /// searches for the oldest one that can be read.
     pub(super) async fn compact(&mut self, follower: &mut Follower) -> Result<()> {
-        let known = follower.store().compacted().max(1);
-        let read = pb::RangeRequest { key: ALL.into(), revision: known, ..pb::RangeRequest::default() };
-        if self.client.call::<pb::RangeResponse>(Method::Range, &read).await.is_ok() {
+        let (mut low, mut high) = (follower.store().compacted().max(1), follower.store().revision());
+        if !self.is_compacted(low).await? {
             return Ok(());
         }
-        // Only a watch that begins too early is told where the history begins. Where nothing was compacted it would make the
-        // source search its whole history.
-        let mut client = self.connection.connect().await?;
-        let mut compacted = 0;
-        let request = watch(1, ALL.into(), Bytes::new());
-        let asking = client.stream(Method::Watch, &request, |answer: pb::WatchResponse| {
-            compacted = answer.compact_revision;
-            if answer.canceled { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        });
-        // Without an answer nothing was compacted, or it is asked again later.
-        let _ = tokio::time::timeout(COMPACTED_WAIT, asking).await;
-        follower.compact(compacted);
+        while high - low > 1 {
+            let middle = low.midpoint(high);
+            if self.is_compacted(middle).await? { low = middle } else { high = middle }
+        }
+        follower.compact(high);
         Ok(())
     }
 
-    async fn ask<M: prost::Message + Default>(
-        &mut self,
-        method: Method,
-        request: &impl prost::Message,
-    ) -> Result<M> {
-        self.connection.ask(&mut self.client, method, request).await
+    async fn is_compacted(&mut self, revision: i64) -> Result<bool> {
+        match self.read_at(revision).await {
+            Err(error) if refusal(&error).is_some_and(|why| why.contains("has been compacted")) => Ok(true),
+            read => read.map(|_| false),
+        }
+    }
+}
+
+fn name_the_role(error: anyhow::Error) -> anyhow::Error {
+    match refusal(&error) {
+        Some(why) if why.contains("permission denied") => {
+            error.context("migrate needs a --user with the role root")
+        }
+        _ => error,
     }
 }

@@ -271,19 +271,6 @@ impl Connection {
         self.connect_with(Vec::new()).await
     }
 
-    /// Reconnects after a lost connection, with retries until the timeout, because a member may restart.
-    pub(super) async fn connect_again(&self) -> Result<Client> {
-        let begun = Instant::now();
-        loop {
-            // Also before the first attempt: a member that is being killed may still accept connections.
-            tokio::time::sleep(PAUSE).await;
-            match self.connect().await {
-                Err(_) if begun.elapsed() < self.timeout => {}
-                outcome => return outcome,
-            }
-        }
-    }
-
     /// A read, or another idempotent request.
     pub(super) async fn ask<M: Message + Default>(
         &self,

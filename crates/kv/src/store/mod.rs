@@ -19,10 +19,12 @@
 //! | `convergent` | the store without a total order of commands |
 //! | `merge` | merging two states of such a store |
 //! | `founding` | a new cluster from a snapshot of another one |
+//! | `import` | changes that another cluster has committed |
 
 mod auth;
 mod convergent;
 mod founding;
+mod import;
 mod machine;
 mod merge;
 mod once;

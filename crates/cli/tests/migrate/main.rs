@@ -1,6 +1,14 @@
 //! `synod migrate`, and the program under the names of etcd's tools.
+//!
+//! `following` has what can happen to a source meanwhile, `operator` the flags, files and commands around a migration,
+//! and `founding` the other ways in which a new member meets etcd: joining it, and its discovery service.
 
+#[path = "../common/mod.rs"]
 mod common;
+
+mod following;
+mod founding;
+mod operator;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
