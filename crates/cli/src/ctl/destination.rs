@@ -90,14 +90,15 @@ impl Destination {
             created.push(file.clone());
         }
         let Some(settings) = &self.member else { return Ok(()) };
-        let before = entries(&settings.data_dir);
+        let directories = std::iter::once(&settings.data_dir).chain(&settings.wal_dir);
+        let before: Vec<_> = directories.map(|directory| (directory, entries(directory))).collect();
         let founded = restore::found(settings, store, 0);
-        match before {
-            Some(before) => {
-                let after = entries(&settings.data_dir).unwrap_or_default();
-                created.extend(after.into_iter().filter(|path| !before.contains(path)));
+        for (directory, before) in before {
+            let after = entries(directory).unwrap_or_default();
+            match before {
+                Some(before) => created.extend(after.into_iter().filter(|path| !before.contains(path))),
+                None => created.push(directory.clone()),
             }
-            None => created.push(settings.data_dir.clone()),
         }
         Ok(founded?)
     }
