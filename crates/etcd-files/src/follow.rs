@@ -5,11 +5,13 @@
 //! leases, compactions and users: those are told separately.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use synod_api::mvccpb::Event;
 use synod_api::mvccpb::event::EventType;
-use synod_core::{Audience, NodeId};
+use synod_core::{Audience, Machine, NodeId};
 use synod_kv::Store;
+use synod_kv::history::{Builder, History, Written};
 use synod_kv::op::{AlarmAction, DeleteRange, Op, Put, Txn, TxnOp};
 
 use crate::contents::Contents;
@@ -116,6 +118,33 @@ impl Follower {
         }
     }
 
+    /// Removes the deletions of the compacted revision, which the store keeps and older versions of etcd do not. A copy
+    /// that has followed such a compaction then equals one that was taken after it.
+    ///
+    /// # Errors
+    /// If the history is inconsistent.
+    pub fn drop_compacted_deletions(&mut self) -> Result<(), Error> {
+        let (view, rest, _) = self.store.freeze().into_parts();
+        let (mut history, compacted) = (History::new(Arc::new(view)), rest.compacted);
+        let is_dropped = |written: &Written<'_>| written.tombstone && written.main == compacted;
+        loop {
+            match history.advance() {
+                Some(written) if is_dropped(&written) => break,
+                Some(written) if written.main <= compacted => {}
+                _ => return Ok(()),
+            }
+        }
+        history.rewind();
+        let mut builder = Builder::default();
+        while let Some(written) = history.advance() {
+            if !is_dropped(&written) {
+                builder.push(&written)?;
+            }
+        }
+        *self = Follower::new(builder.finish(rest)?);
+        Ok(())
+    }
+
     /// The store to found a cluster with: the same one wherever the source was followed to the same revision.
     #[must_use]
     pub fn finish(mut self) -> Store {
@@ -189,6 +218,26 @@ mod tests {
         let mut copy = Follower::new(source.store);
         copy.follow(vec![event(EventType::Put, 2, "a", 0)]).expect("the alarm was disarmed meanwhile");
         assert!(Contents::of(copy.store()).alarms.is_empty());
+    }
+
+    /// Without the deletion at the compacted revision, a copy does not depend on which key was deleted there.
+    #[test]
+    fn compacted_deletions_are_dropped() {
+        let copy = |key| {
+            let mut copy = Follower::new(Store::new());
+            let (put, delete) = (EventType::Put, EventType::Delete);
+            let events = vec![event(put, 2, "kept", 0), event(put, 3, key, 0), event(delete, 4, key, 0)];
+            copy.follow(events).expect("they are in order");
+            copy.compact(4);
+            copy
+        };
+        let (mut one, mut other) = (copy("a"), copy("longer"));
+        assert_ne!(one.store().digest(), other.store().digest());
+        let hash = one.store().view().hash_kv(0);
+        one.drop_compacted_deletions().expect("a valid history");
+        other.drop_compacted_deletions().expect("a valid history");
+        assert_eq!(one.store().view().hash_kv(0), hash);
+        assert_eq!(one.finish().digest(), other.finish().digest());
     }
 
     /// A gap, and a deletion of a key that does not exist, show that the copy is not what the source has.

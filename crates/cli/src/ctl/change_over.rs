@@ -227,7 +227,11 @@ impl Migration<'_> {
             let alive = self.source.prune_leases(follower).await?;
             self.source.read_leases(follower, alive).await?;
         }
-        self.source.compact(follower).await
+        self.source.compact(follower).await?;
+        if self.source.status().await?.drops_compacted_deletions {
+            follower.drop_compacted_deletions()?;
+        }
+        Ok(())
     }
 
     /// Writes the destination, while both sides compute their hashes.

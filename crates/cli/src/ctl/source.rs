@@ -49,6 +49,14 @@ pub(super) struct SourceStatus {
     pub(super) revision: i64,
     /// Whether writes are stopped for a migration, perhaps by another process that follows the same cluster.
     pub(super) is_stopped: bool,
+    /// Whether a compaction also removes the deletions of its own revision.
+    pub(super) drops_compacted_deletions: bool,
+}
+
+/// Whether etcd has this behaviour in a version: up to 3.4.33 and 3.5.15.
+fn drops_compacted_deletions(version: &str) -> bool {
+    let numbers: Vec<u32> = version.split(['.', '-']).map_while(|part| part.parse().ok()).collect();
+    matches!(numbers[..], [3, 4, 0..=33] | [3, 5, 0..=15])
 }
 
 /// How the users and roles of a copy compare with the source's.
@@ -147,7 +155,11 @@ impl<'a> Source<'a> {
             bail!("the source has a CORRUPT alarm: its members differ; repair it before it is migrated");
         }
         let revision = status.header.map_or(0, |header| header.revision);
-        Ok(SourceStatus { revision, is_stopped: status.errors.iter().any(is_ours) })
+        Ok(SourceStatus {
+            revision,
+            is_stopped: status.errors.iter().any(is_ours),
+            drops_compacted_deletions: drops_compacted_deletions(&status.version),
+        })
     }
 
     /// Makes the cluster refuse all writes, or accept them again.
