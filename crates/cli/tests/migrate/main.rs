@@ -71,7 +71,7 @@ fn a_data_folder_of_etcd_is_read() {
         ])
         .arg(&folder);
     let (status, said) = ended(&mut serve);
-    assert!(!status.success() && said.contains("is a data folder of etcd"), "{said}");
+    assert!(!status.success() && said.contains("is a data directory of etcd"), "{said}");
     let (status, said) =
         ended(Command::new(SYNOD).args(["migrate", "--into", "x", "--from-dir"]).arg(temporary.path()));
     assert!(!status.success() && said.contains("no data folder of etcd"), "{said}");
