@@ -24,6 +24,11 @@ lint:
 golden:
     SYNOD_UPDATE=1 cargo test --release -p synod-protocols --test golden
 
+# Generate the certificate chains again, and record which of them etcd admits (testdata/etcd/certificates).
+record-certificates etcd="etcd":
+    bench/certificate-chains > testdata/etcd/certificates/chains.json
+    ETCD="$(realpath "$(command -v {{etcd}})")" cargo test --release -p synod-cli --test tls matrix::record -- --ignored
+
 # Write the tables of docs/limits.md from the limits in the sources.
 limits:
     cargo xtask limits

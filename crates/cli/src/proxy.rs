@@ -97,6 +97,9 @@ fn settings(target: &Target, options: &Options) -> Result<Settings> {
     for text in &options.listen_client_urls {
         listen.push(Address::parse("listen-client-urls", text)?);
     }
+    if options.trusted_ca_file.is_some() && !listen.iter().any(|address| address.scheme.is_tls()) {
+        bail!("--trusted-ca-file needs TLS, and would restrict nothing: listen at https://, or remove it");
+    }
     Ok(Settings {
         endpoints,
         members_tls: has_tls.then(|| target.security.open()).transpose()?,

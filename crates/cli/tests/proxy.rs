@@ -458,5 +458,5 @@ fn tls_on_both_sides() {
     assert!(status.success(), "{said} {}", proxy.log());
     assert_eq!(four.cluster.members[0].client().read("a").expect("a read"), Some(base64("b")));
     let (status, said) = put(&[]);
-    assert!(!status.success() && said.contains("CertificateRequired"), "{said}");
+    assert!(!status.success() && said.contains("certificate required"), "{said}");
 }

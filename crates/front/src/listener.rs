@@ -217,6 +217,7 @@ async fn serve_connection<B: Backend>(
     };
     if let Some(stream) = secured {
         let name = tls::common_name(&stream);
+        let front = if matches!(stream, Either::Right(_)) { &Arc::new(front.over_tls()) } else { front };
         serve_stream(front, stream, name, &peer, stopping).await;
     }
 }

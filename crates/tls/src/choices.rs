@@ -123,8 +123,8 @@ impl Choices {
 }
 
 /// Why TLS cannot be set up with these choices.
-pub(crate) fn misfit(error: rustls::Error) -> TlsError {
-    TlsError::new(format!("the TLS versions and cipher suites do not fit: {error}"))
+pub(crate) fn misfit(_: rustls::Error) -> TlsError {
+    TlsError::new("--cipher-suites has no suite for the versions of --tls-min-version and --tls-max-version")
 }
 
 /// As etcd writes it.

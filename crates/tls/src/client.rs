@@ -3,15 +3,16 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, ClientConfig, Error};
+use rustls::{ClientConfig, Error};
 
-use crate::choices::{self, Choices};
 use crate::names::{self, Allowed};
-use crate::rules::{Rules, checks_signatures, is_listed};
-use crate::{Renewed, TlsError, files};
+use crate::profile::Purpose;
+use crate::revocation::RevocationFile;
+use crate::rules::{Rules, checks_signatures};
+use crate::trust::Trust;
+use crate::{Renewed, TlsError, choices, identity};
 
 /// The files and rules of a client.
 #[derive(Clone, Debug, Default)]
@@ -33,43 +34,34 @@ impl ClientFiles {
     /// # Errors
     /// One sentence that names the file that cannot be used.
     pub fn open(self) -> Result<ClientSide, TlsError> {
+        self.open_with_revocations(None)
+    }
+
+    /// As [`ClientFiles::open`], and refuses servers that this file of revocation lists names.
+    ///
+    /// # Errors
+    /// One sentence that names the file that cannot be used.
+    pub fn open_with_revocations(self, revoked: Option<PathBuf>) -> Result<ClientSide, TlsError> {
+        let revoked = RevocationFile::open(revoked)?;
         let mut paths: Vec<PathBuf> = self.rules.authorities.iter().cloned().collect();
         if let Some((certificate, key)) = &self.identity {
             paths.extend([certificate.clone(), key.clone()]);
         }
-        Renewed::new(paths, move || self.config())
+        Renewed::new(paths, move || self.config(&revoked))
     }
 
-    fn config(&self) -> Result<ClientConfig, TlsError> {
-        let provider = self.rules.choices.provider.clone();
-        let inner: Option<Arc<dyn ServerCertVerifier>> = None;
-        let mut servers = Servers {
-            inner,
-            listed: Vec::new(),
-            allowed: self.rules.allowed.clone(),
-            choices: self.rules.choices.clone(),
-        };
-        if !self.trusts_everybody {
-            let (roots, listed) = files::authorities(self.rules.authorities.as_deref())?;
-            servers.listed = listed;
-            let built =
-                WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
-            let built =
-                built.map_err(|error| TlsError::new(format!("certificates cannot be checked: {error}")))?;
-            servers.inner = Some(built);
-        }
-        let builder = ClientConfig::builder_with_provider(provider)
+    fn config(&self, revoked: &RevocationFile) -> Result<ClientConfig, TlsError> {
+        let trust =
+            (!self.trusts_everybody).then(|| Trust::read(self.rules.authorities.as_deref())).transpose()?;
+        let servers = Servers { trust, revoked: revoked.clone(), allowed: self.rules.allowed.clone() };
+        let builder = ClientConfig::builder_with_provider(self.rules.choices.provider.clone())
             .with_protocol_versions(self.rules.choices.versions())
             .map_err(choices::misfit)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(servers));
         let mut config = match &self.identity {
             None => builder.with_no_client_auth(),
-            Some((certificate, key)) => {
-                let (chain, secret) = files::identity(certificate, key)?;
-                let built = builder.with_client_auth_cert(chain, secret);
-                built.map_err(|error| files::unusable(certificate, key, error))?
-            }
+            Some((certificate, key)) => builder.with_client_cert_resolver(identity::read(certificate, key)?),
         };
         config.alpn_protocols = self.rules.alpn();
         Ok(config)
@@ -80,10 +72,9 @@ impl ClientFiles {
 #[derive(Debug)]
 struct Servers {
     /// None: any certificate will do.
-    inner: Option<Arc<dyn ServerCertVerifier>>,
-    listed: Vec<CertificateDer<'static>>,
+    trust: Option<Trust>,
+    revoked: RevocationFile,
     allowed: Allowed,
-    choices: Choices,
 }
 
 impl ServerCertVerifier for Servers {
@@ -92,15 +83,12 @@ impl ServerCertVerifier for Servers {
         certificate: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        stapled: &[u8],
+        _stapled: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Some(inner) = &self.inner {
-            if !is_listed(&self.listed, certificate, now)? {
-                inner.verify_server_cert(certificate, others, name, stapled, now)?;
-            } else if !names::is_for(certificate, &name.to_str()) {
-                return Err(Error::InvalidCertificate(CertificateError::NotValidForName));
-            }
+        if let Some(trust) = &self.trust {
+            trust.verify(certificate, others, Purpose::Server, &*self.revoked.current()?, now)?;
+            names::check_host(certificate, &name.to_str())?;
         }
         self.allowed.check(certificate)?;
         Ok(ServerCertVerified::assertion())

@@ -8,13 +8,13 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rustls::pki_types::ServerName;
-use rustls::{AlertDescription, CertificateError, ClientConfig, Error, ServerConfig};
+use rustls::{ClientConfig, ServerConfig};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::names::refused;
+use crate::refusal::explain;
 use crate::socket::{Socket, TlsStream};
 
 /// Handshakes at once; further ones wait for their turn, within their time.
@@ -30,50 +30,6 @@ static THREAD: LazyLock<Option<Handle>> = LazyLock::new(|| {
     std::thread::Builder::new().name("handshakes".to_owned()).spawn(work).ok()?;
     Some(handle)
 });
-
-/// The error in plain words, with the name that TLS libraries have for it.
-fn explain(error: io::Error) -> io::Error {
-    let Some(known) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else { return error };
-    let why = match known {
-        Error::InvalidCertificate(wrong) => match wrong {
-            CertificateError::NotValidForNameContext { expected, presented } if *expected == refused() => {
-                // In etcd's words, which alerts look for.
-                format!("client certificate authentication failed: {}", presented.join(", "))
-            }
-            CertificateError::UnknownIssuer => {
-                "the certificate is from an authority that is not trusted (UnknownIssuer)".to_owned()
-            }
-            CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-                format!("the certificate has expired, or the clocks differ: {wrong}")
-            }
-            CertificateError::Revoked => "the certificate was revoked".to_owned(),
-            _ => format!("the certificate is refused: {wrong}"),
-        },
-        Error::NoCertificatesPresented => "the client has shown no certificate".to_owned(),
-        Error::AlertReceived(alert) => format!("remote error: tls: {} (alert {alert:?})", words(*alert)),
-        _ => return error,
-    };
-    io::Error::new(error.kind(), why)
-}
-
-/// What an alert says, in the words of Go's library, which etcd logs.
-fn words(alert: AlertDescription) -> &'static str {
-    match alert {
-        AlertDescription::BadCertificate => "bad certificate",
-        AlertDescription::UnsupportedCertificate => "unsupported certificate",
-        AlertDescription::CertificateRevoked => "revoked certificate",
-        AlertDescription::CertificateExpired => "expired certificate",
-        AlertDescription::CertificateUnknown => "unknown certificate",
-        AlertDescription::UnknownCA => "unknown certificate authority",
-        AlertDescription::CertificateRequired => "certificate required",
-        AlertDescription::AccessDenied => "access denied",
-        AlertDescription::HandshakeFailure => "handshake failure",
-        AlertDescription::ProtocolVersion => "protocol version not supported",
-        AlertDescription::DecryptError => "error decrypting message",
-        AlertDescription::InternalError => "internal error",
-        _ => "the handshake was refused",
-    }
-}
 
 fn late() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long")

@@ -3,31 +3,47 @@
 //! | module | what |
 //! |---|---|
 //! | [`choices`] | versions and cipher suites, by the names that etcd's flags have |
-//! | `files` | PEM files, and noticing that they have changed |
+//! | [`pem`] | files of certificates, keys and revocation lists |
+//! | `reload` | noticing that they have changed |
+//! | `identity` | the certificate and key that one side presents |
 //! | [`server`] | what a port shows, and whom it asks for a certificate |
 //! | [`client`] | whom a client trusts, and what it shows |
 //! | `names` | the names in a certificate |
+//! | `trust` | the trusted CAs, and the search for a path to one |
+//! | `aws_lc` | AWS-LC's path validation |
+//! | `profile`, `constraints` | what etcd demands of certificates beyond that |
+//! | `revocation` | revocation lists |
+//! | `refusal` | why a handshake fails, in sentences |
 //! | `rules` | what both decide alike |
 //! | [`made`] | certificates that a member makes for itself (`--auto-tls`) |
 //! | [`socket`] | a TCP or Unix socket that can move to another thread, and what TLS makes of it |
 //! | [`pipe`] | a connection that several threads write to |
 //! | [`handshake`] | handshakes, on a thread of their own |
 
+mod aws_lc;
 pub mod choices;
 pub mod client;
-mod files;
+mod constraints;
 pub mod handshake;
+mod identity;
 pub mod made;
 mod names;
+pub mod pem;
 pub mod pipe;
+mod profile;
+mod refusal;
+mod reload;
+mod revocation;
 mod rules;
 pub mod server;
 pub mod socket;
+mod trust;
 
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
-pub use files::Renewed;
-pub use names::Allowed;
+pub use names::{Allowed, covers};
+pub use reload::Renewed;
 pub use rules::Rules;
 use rustls::crypto::CryptoProvider;
 pub use rustls::{ClientConnection, Connection, ServerConnection};
@@ -40,6 +56,10 @@ pub struct TlsError(String);
 impl TlsError {
     pub(crate) fn new(why: impl Into<String>) -> TlsError {
         TlsError(why.into())
+    }
+
+    pub(crate) fn in_file(path: &Path, why: impl std::fmt::Display) -> TlsError {
+        TlsError(format!("{}: {why}", path.display()))
     }
 }
 

@@ -12,7 +12,7 @@ use rcgen::{
     CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 
-use crate::{TlsError, files, names};
+use crate::{TlsError, names, pem};
 
 /// A year, as validities are counted.
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -26,7 +26,7 @@ const EARLIER: Duration = Duration::from_secs(3600);
 pub fn certificate(folder: &Path, hosts: &[String], years: u32) -> Result<(PathBuf, PathBuf), TlsError> {
     let (certificate, key) = (folder.join("cert.pem"), folder.join("key.pem"));
     if key.exists()
-        && let Ok(chain) = files::certificates(&certificate)
+        && let Ok(chain) = pem::certificates(&certificate)
         && names::time_left(&chain[0]).is_some_and(|left| !left.is_zero())
     {
         return Ok((certificate, key));

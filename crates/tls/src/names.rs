@@ -3,45 +3,60 @@
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{CertificateError, Error};
-use x509_cert::Certificate;
-use x509_cert::der::asn1::{BmpString, TeletexStringRef};
-use x509_cert::der::oid::ObjectIdentifier;
-use x509_cert::der::{Decode, Tag, Tagged};
-use x509_cert::ext::pkix::SubjectAltName;
-use x509_cert::ext::pkix::name::GeneralName;
+use rustls::pki_types::CertificateDer;
+use x509_parser::asn1_rs::Tag;
+use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, X509Certificate};
 
-const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
-const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
+use crate::profile;
+use crate::refusal::Refusal;
+
+/// The text of a part of a subject; `None` if it is not valid for its string type.
+pub(crate) fn text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let bytes = attribute.attr_value().data;
+    let latin1 = |is_allowed: fn(&u8) -> bool| {
+        bytes.iter().map(|byte| is_allowed(byte).then_some(char::from(*byte))).collect()
+    };
+    match attribute.attr_value().tag() {
+        Tag::Utf8String => String::from_utf8(bytes.to_vec()).ok(),
+        Tag::PrintableString => {
+            latin1(|byte| byte.is_ascii_alphanumeric() || b" '()+,-./:=?*&".contains(byte))
+        }
+        Tag::NumericString => latin1(|byte| byte.is_ascii_digit() || *byte == b' '),
+        Tag::Ia5String => latin1(u8::is_ascii),
+        Tag::T61String => latin1(|_| true),
+        Tag::BmpString => {
+            let (units, []) = bytes.as_chunks::<2>() else { return None };
+            units.iter().map(|unit| char::from_u32(u16::from_be_bytes(*unit).into())).collect()
+        }
+        _ => None,
+    }
+}
 
 /// The certificate's common name, the last if there are several.
 pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let read = Certificate::from_der(certificate).ok()?;
-    let mut attributes = read.tbs_certificate.subject.0.iter().rev().flat_map(|part| part.0.iter());
-    let value = &attributes.find(|attribute| attribute.oid == COMMON_NAME)?.value;
-    let text = match value.tag() {
-        Tag::BmpString => value.decode_as::<BmpString>().ok()?.to_string(),
-        Tag::TeletexString => value.decode_as::<TeletexStringRef<'_>>().ok()?.as_str().to_owned(),
-        _ => String::from_utf8(value.value().to_vec()).ok()?,
-    };
-    (!text.is_empty()).then_some(text)
+    let parsed = profile::parse(certificate).ok()?;
+    text(parsed.subject().iter_common_name().last()?).filter(|name| !name.is_empty())
+}
+
+/// How messages name a certificate. The other side chooses the text, so it is escaped and cut.
+pub(crate) fn label(certificate: &X509Certificate<'_>) -> String {
+    let parts: Vec<String> = certificate.subject().iter_attributes().filter_map(text).collect();
+    parts.join(", ").escape_debug().take(200).collect()
 }
 
 /// The hosts that a certificate is for: names, and addresses.
 pub(crate) fn hosts(certificate: &CertificateDer<'_>) -> (Vec<String>, Vec<IpAddr>) {
     let (mut names, mut addresses) = (Vec::new(), Vec::new());
-    let read = Certificate::from_der(certificate).ok();
-    let extensions = read.and_then(|read| read.tbs_certificate.extensions).unwrap_or_default();
-    let alternative = extensions.iter().find(|extension| extension.extn_id == ALTERNATIVE_NAMES);
-    let listed = alternative.and_then(|names| SubjectAltName::from_der(names.extn_value.as_bytes()).ok());
-    for name in listed.map(|listed| listed.0).unwrap_or_default() {
+    let Ok(parsed) = profile::parse(certificate) else { return (names, addresses) };
+    let listed = parsed.subject_alternative_name().ok().flatten();
+    for name in listed.iter().flat_map(|listed| &listed.value.general_names) {
         match name {
-            GeneralName::DnsName(name) => names.push(name.as_str().to_owned()),
-            GeneralName::IpAddress(bytes) => match bytes.as_bytes() {
-                bytes if bytes.len() == 4 => addresses.extend(<[u8; 4]>::try_from(bytes).map(IpAddr::from)),
-                bytes => addresses.extend(<[u8; 16]>::try_from(bytes).map(IpAddr::from)),
-            },
+            GeneralName::DNSName(name) => names.push((*name).to_owned()),
+            GeneralName::IPAddress(bytes) => {
+                addresses.extend(<[u8; 4]>::try_from(*bytes).map(IpAddr::from));
+                addresses
+                    .extend(<[u8; 16]>::try_from(*bytes).map(|bytes| IpAddr::from(bytes).to_canonical()));
+            }
             _ => {}
         }
     }
@@ -50,16 +65,9 @@ pub(crate) fn hosts(certificate: &CertificateDer<'_>) -> (Vec<String>, Vec<IpAdd
 
 /// How long a certificate is good for; nothing for one that cannot be read.
 pub(crate) fn time_left(certificate: &CertificateDer<'_>) -> Option<Duration> {
-    let read = Certificate::from_der(certificate).ok()?;
-    let end = UNIX_EPOCH + read.tbs_certificate.validity.not_after.to_unix_duration();
+    let end = profile::parse(certificate).ok()?.validity().not_after.timestamp();
+    let end = UNIX_EPOCH + Duration::from_secs(end.max(0).unsigned_abs());
     Some(end.duration_since(SystemTime::now()).unwrap_or_default())
-}
-
-/// Whether a certificate is good at this moment.
-pub(crate) fn is_current(certificate: &CertificateDer<'_>, now: Duration) -> bool {
-    let Ok(read) = Certificate::from_der(certificate) else { return false };
-    let validity = read.tbs_certificate.validity;
-    (validity.not_before.to_unix_duration()..=validity.not_after.to_unix_duration()).contains(&now)
 }
 
 /// The names that a certificate must have one of, besides a valid signature; an empty list allows all.
@@ -73,16 +81,13 @@ pub struct Allowed {
 
 impl Allowed {
     /// Whether the certificate is one of those.
-    pub(crate) fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-        // The other side gets the alert `bad_certificate`, as from etcd. TLS has it for wrong names only.
-        let refuse = |why: String| {
-            let wrong =
-                CertificateError::NotValidForNameContext { expected: refused(), presented: vec![why] };
-            Err(Error::InvalidCertificate(wrong))
-        };
+    pub(crate) fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Refusal> {
+        // In etcd's words, which alerting rules look for.
+        let refuse = |why| Err(Refusal::Invalid(format!("client certificate authentication failed: {why}")));
         if !self.common_names.is_empty() {
             let name = common_name(certificate).unwrap_or_default();
             if !self.common_names.contains(&name) {
+                let name = name.escape_debug();
                 return refuse(format!("its common name '{name}' is not among those that are allowed"));
             }
         }
@@ -96,14 +101,44 @@ impl Allowed {
     }
 }
 
-/// In place of an expected name: the certificate is for the right host, and is not among those that are allowed.
-pub(crate) fn refused() -> ServerName<'static> {
-    ServerName::from(IpAddr::from([0; 4]))
+/// Whether a certificate is for this host. The common name does not count.
+pub(crate) fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let (names, addresses) = hosts(certificate);
+    let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+    match bare.parse::<IpAddr>() {
+        Ok(address) => addresses.contains(&address.to_canonical()),
+        Err(_) => names.iter().any(|name| covers(name, host)),
+    }
 }
 
-/// Whether a certificate is for this host.
-pub(crate) fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
-    let Ok(name) = ServerName::try_from(host) else { return false };
-    let read = webpki::EndEntityCert::try_from(certificate);
-    read.is_ok_and(|read| read.verify_is_valid_for_subject_name(&name).is_ok())
+/// Whether a name in a certificate covers a host. A wildcard stands for exactly one label, also directly below a
+/// top-level name, as in `*.etcd`: libraries for the public web refuse that, and Kubernetes' short names need it.
+#[must_use]
+pub fn covers(name: &str, host: &str) -> bool {
+    let is_label = |label: &str| {
+        label.starts_with(|first| first != '-')
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    let relative = host.strip_suffix('.').unwrap_or(host);
+    if !relative.split('.').all(is_label) {
+        return !relative.is_empty() && name.eq_ignore_ascii_case(host);
+    }
+    match (name.strip_prefix("*."), relative.split_once('.')) {
+        (Some(domain), Some((_, parent))) => domain.eq_ignore_ascii_case(parent),
+        _ => name.eq_ignore_ascii_case(relative),
+    }
+}
+
+/// Checks that a server's certificate is for the host that was dialled.
+pub(crate) fn check_host(certificate: &CertificateDer<'_>, host: &str) -> Result<(), Refusal> {
+    if is_for(certificate, host) {
+        return Ok(());
+    }
+    let (mut names, addresses) = hosts(certificate);
+    names.extend(addresses.iter().map(IpAddr::to_string));
+    let listed =
+        if names.is_empty() { "no host".to_owned() } else { names.join(", ").escape_debug().to_string() };
+    Err(Refusal::Invalid(format!(
+        "the certificate is valid for {listed}, not {host}: add that host to its subjectAltName"
+    )))
 }

@@ -6,6 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::BytesMut;
 use rustls::Connection;
 
+use crate::refusal::sentence;
 use crate::socket::{Inner, TlsStream};
 
 /// Bytes that are read from the socket at a time.
@@ -55,7 +56,7 @@ impl Pipe {
         let mut ahead = &ahead[..];
         while !ahead.is_empty() {
             session.read_tls(&mut ahead)?;
-            session.process_new_packets().map_err(io::Error::other)?;
+            session.process_new_packets().map_err(|error| io::Error::other(sentence(&error)))?;
         }
         Ok(Pipe { socket, session: Mutex::new(session) })
     }
@@ -130,7 +131,7 @@ impl Pipe {
         let mut session = self.session();
         let before = out.len();
         loop {
-            let state = session.process_new_packets().map_err(io::Error::other)?;
+            let state = session.process_new_packets().map_err(|error| io::Error::other(sentence(&error)))?;
             let there = state.plaintext_bytes_to_read();
             let at = out.len();
             out.resize(at + there, 0);

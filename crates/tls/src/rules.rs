@@ -1,13 +1,14 @@
 //! What ports and clients decide alike: whom to trust, and how to speak.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::{CertificateError, Error};
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
+use rustls::{CertificateError, DigitallySignedStruct, Error};
 
 use crate::choices::Choices;
-use crate::names::{self, Allowed};
+use crate::names::Allowed;
+use crate::{PROVIDER, profile};
 
 /// Whom one side of a connection trusts, and how it speaks.
 #[derive(Clone, Debug, Default)]
@@ -28,22 +29,39 @@ impl Rules {
     }
 }
 
-/// Whether a certificate stands on the list of those to trust, and is good now.
-pub(crate) fn is_listed(
-    listed: &[CertificateDer<'static>],
+/// Handshake signatures are verified with the bare key, because rustls parses only certificates of version 3.
+fn public_key(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
+    let parsed = profile::parse(certificate)?;
+    profile::check_key(&parsed)?;
+    Ok(parsed.public_key().raw.to_vec().into())
+}
+
+pub(crate) fn verify_tls12_signature(
+    message: &[u8],
     certificate: &CertificateDer<'_>,
-    now: UnixTime,
-) -> Result<bool, Error> {
-    if !listed.iter().any(|one| one == certificate) {
-        return Ok(false);
-    }
-    match names::is_current(certificate, Duration::from_secs(now.as_secs())) {
-        true => Ok(true),
-        false => Err(Error::InvalidCertificate(CertificateError::Expired)),
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let key = public_key(certificate)?;
+    let key = webpki::RawPublicKeyEntity::try_from(&key).map_err(|_| profile::malformed())?;
+    // In TLS 1.2 a scheme does not fix the curve, so it stands for several algorithms.
+    let schemes = PROVIDER.signature_verification_algorithms.mapping.iter();
+    let mut algorithms = schemes.filter(|(scheme, _)| *scheme == signed.scheme).flat_map(|(_, all)| *all);
+    match algorithms.any(|algorithm| key.verify_signature(*algorithm, message, signed.signature()).is_ok()) {
+        true => Ok(HandshakeSignatureValid::assertion()),
+        false => Err(CertificateError::BadSignature.into()),
     }
 }
 
-/// The part of a verifier that is the same on both sides: signatures are checked as `self.choices` says.
+pub(crate) fn verify_tls13_signature(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let known = &PROVIDER.signature_verification_algorithms;
+    rustls::crypto::verify_tls13_signature_with_raw_key(message, &public_key(certificate)?, signed, known)
+}
+
+/// The part of a verifier that is the same on both sides.
 macro_rules! checks_signatures {
     ($($version:ident)+) => {
         $( fn $version(
@@ -52,12 +70,11 @@ macro_rules! checks_signatures {
             certificate: &CertificateDer<'_>,
             signed: &rustls::DigitallySignedStruct,
         ) -> Result<rustls::client::danger::HandshakeSignatureValid, Error> {
-            let known = &self.choices.provider.signature_verification_algorithms;
-            rustls::crypto::$version(message, certificate, signed, known)
+            crate::rules::$version(message, certificate, signed)
         } )+
 
         fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
-            self.choices.provider.signature_verification_algorithms.supported_schemes()
+            crate::PROVIDER.signature_verification_algorithms.supported_schemes()
         }
     };
 }

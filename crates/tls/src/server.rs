@@ -4,14 +4,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{DistinguishedName, Error, ServerConfig};
 
-use crate::choices::{self, Choices};
 use crate::names::Allowed;
-use crate::rules::{Rules, checks_signatures, is_listed};
-use crate::{Renewed, TlsError, files};
+use crate::profile::Purpose;
+use crate::revocation::RevocationFile;
+use crate::rules::{Rules, checks_signatures};
+use crate::trust::Trust;
+use crate::{Renewed, TlsError, choices, identity};
 
 /// The files and rules of a port.
 #[derive(Clone, Debug)]
@@ -39,63 +41,43 @@ impl ServerFiles {
     pub fn open(self) -> Result<ServerSide, TlsError> {
         let mut paths = vec![self.certificate.clone(), self.key.clone()];
         paths.extend(self.rules.authorities.clone());
-        paths.extend(self.revoked.clone());
-        Renewed::new(paths, move || self.config())
+        let revoked = RevocationFile::open(self.revoked.clone())?;
+        Renewed::new(paths, move || self.config(&revoked))
     }
 
-    fn config(&self) -> Result<ServerConfig, TlsError> {
-        let (chain, key) = files::identity(&self.certificate, &self.key)?;
+    fn config(&self, revoked: &RevocationFile) -> Result<ServerConfig, TlsError> {
+        let identity = identity::read(&self.certificate, &self.key)?;
         let builder = ServerConfig::builder_with_provider(self.rules.choices.provider.clone())
             .with_protocol_versions(self.rules.choices.versions())
             .map_err(choices::misfit)?;
         let builder = match self.asks_clients {
-            true => builder.with_client_cert_verifier(Arc::new(self.clients()?)),
+            true => builder.with_client_cert_verifier(Arc::new(Clients {
+                trust: Trust::read(self.rules.authorities.as_deref())?,
+                revoked: revoked.clone(),
+                allowed: self.rules.allowed.clone(),
+            })),
             false => builder.with_no_client_auth(),
         };
-        let built = builder.with_single_cert(chain, key);
-        let mut config = built.map_err(|error| files::unusable(&self.certificate, &self.key, error))?;
+        let mut config = builder.with_cert_resolver(identity);
         config.alpn_protocols = self.rules.alpn();
         // Every connection proves anew who it is: what was revoked or has expired meanwhile does not come back by a ticket.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(config)
     }
-
-    fn clients(&self) -> Result<Clients, TlsError> {
-        let (roots, listed) = files::authorities(self.rules.authorities.as_deref())?;
-        let mut builder =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), self.rules.choices.provider.clone());
-        if let Some(path) = &self.revoked {
-            builder = builder
-                .with_crls(files::revoked(path)?)
-                .only_check_end_entity_revocation()
-                .allow_unknown_revocation_status();
-        }
-        let inner = builder.build().map_err(|error| {
-            let named = self.revoked.as_ref().or(self.rules.authorities.as_ref());
-            let named = named.map(|path| format!("{}: ", path.display())).unwrap_or_default();
-            TlsError::new(format!("{named}clients' certificates cannot be checked: {error}"))
-        })?;
-        let listed = if self.revoked.is_some() { Vec::new() } else { listed };
-        let Rules { allowed, choices, .. } = self.rules.clone();
-        Ok(Clients { inner, listed, allowed, choices })
-    }
 }
 
 /// Checks clients' certificates.
 #[derive(Debug)]
 struct Clients {
-    inner: Arc<dyn ClientCertVerifier>,
-    /// Certificates that are trusted themselves: those that sign themselves are usually made as authorities, which may not show themselves
-    /// otherwise.
-    listed: Vec<CertificateDer<'static>>,
+    trust: Trust,
+    revoked: RevocationFile,
     allowed: Allowed,
-    choices: Choices,
 }
 
 impl ClientCertVerifier for Clients {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.inner.root_hint_subjects()
+        &self.trust.subjects
     }
 
     fn verify_client_cert(
@@ -104,9 +86,7 @@ impl ClientCertVerifier for Clients {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if !is_listed(&self.listed, certificate, now)? {
-            self.inner.verify_client_cert(certificate, others, now)?;
-        }
+        self.trust.verify(certificate, others, Purpose::Client, &*self.revoked.current()?, now)?;
         self.allowed.check(certificate)?;
         Ok(ClientCertVerified::assertion())
     }

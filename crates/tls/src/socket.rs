@@ -250,7 +250,8 @@ impl AsyncRead for TlsStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(context, buffer)
+        // In TLS 1.3 a client learns only here that its certificate was refused.
+        Pin::new(&mut self.0).poll_read(context, buffer).map_err(crate::refusal::explain)
     }
 }
 

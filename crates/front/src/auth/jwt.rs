@@ -1,13 +1,15 @@
-//! JSON Web Tokens (RFC 7519), with the claims that etcd uses: the user's name, the auth revision, and the expiry.
+//! JSON Web Tokens (RFC 7519), with the claims that etcd uses: the user's name, the auth revision, and the time of validity.
 
 use std::fmt;
+use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, Header, Validation};
-use serde::{Deserialize, Serialize};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde_json::{Value, json};
 use synod_kv::auth::Caller;
 
+use super::keys::{METHODS, Method, Signer, Verifier};
 use crate::values::{self, ConfigError};
 
 /// How long a token is valid unless `ttl` says otherwise.
@@ -17,45 +19,28 @@ const FORM: &str = "allowed is simple, or jwt,sign-method=METHOD,priv-key=FILE,p
 
 /// Signs and verifies tokens.
 pub struct Jwt {
-    algorithm: Algorithm,
+    /// The name of the signature algorithm; a token must name the same.
+    method: String,
     /// Without it, tokens are only verified.
-    private: Option<EncodingKey>,
-    public: DecodingKey,
-    validation: Validation,
+    signer: Option<Signer>,
+    verifier: Verifier,
     ttl: Duration,
 }
 
 /// Without the keys.
 impl fmt::Debug for Jwt {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "Jwt({:?}, {:?})", self.algorithm, self.ttl)
+        write!(out, "Jwt({}, {:?})", self.method, self.ttl)
     }
 }
 
-#[derive(Serialize, Deserialize)]
-struct Claims {
-    username: String,
-    revision: u64,
-    exp: u64,
+fn now() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// The algorithm of this name.
-fn algorithm(name: &str) -> Option<Algorithm> {
-    Some(match name {
-        "HS256" => Algorithm::HS256,
-        "HS384" => Algorithm::HS384,
-        "HS512" => Algorithm::HS512,
-        "RS256" => Algorithm::RS256,
-        "RS384" => Algorithm::RS384,
-        "RS512" => Algorithm::RS512,
-        "PS256" => Algorithm::PS256,
-        "PS384" => Algorithm::PS384,
-        "PS512" => Algorithm::PS512,
-        "ES256" => Algorithm::ES256,
-        "ES384" => Algorithm::ES384,
-        "EdDSA" => Algorithm::EdDSA,
-        _ => return None,
-    })
+/// The header or the claims of a token.
+fn decode(part: &str) -> Option<Value> {
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
 }
 
 impl Jwt {
@@ -85,99 +70,72 @@ impl Jwt {
             }
         }
         let Some(method) = method else { return Err(wrong("sign-method is missing".to_owned())) };
-        let Some(algorithm) = algorithm(method) else {
-            return Err(wrong(format!(
-                "sign-method={method} is not supported; supported are HS, RS and PS with 256, 384 or 512, ES256, ES384, EdDSA"
-            )));
+        let Some(algorithm) = Method::named(method) else {
+            return Err(wrong(format!("sign-method={method} is not supported; supported are {METHODS}")));
         };
         if ttl < Duration::from_secs(1) {
             return Err(wrong("ttl is shorter than a second".to_owned()));
         }
-        let read = |name: &str, path: &str| {
-            std::fs::read(path).map_err(|error| wrong(format!("cannot read {name}={path}: {error}")))
-        };
-        let unfit = |name: &str, path: &str| wrong(format!("{name}={path} is not a PEM key for {method}"));
-        let family = algorithm.family();
-        let private = match private {
-            None => None,
-            Some(path) => {
-                let bytes = read("priv-key", path)?;
-                let key = match family {
-                    AlgorithmFamily::Hmac if bytes.is_empty() => {
-                        return Err(wrong("the shared secret is empty".to_owned()));
-                    }
-                    AlgorithmFamily::Hmac => EncodingKey::from_secret(&bytes),
-                    AlgorithmFamily::Rsa => EncodingKey::from_rsa_pem(&bytes),
-                    AlgorithmFamily::Ec => EncodingKey::from_ec_pem(&bytes),
-                    _ => EncodingKey::from_ed_pem(&bytes),
-                };
-                Some(key.map_err(|_| unfit("priv-key", path))?)
+        let unusable =
+            |name: &str, why: String| ConfigError::new(format!("--auth-token=jwt: cannot use {name}={why}"));
+        let [private, public] =
+            [private, public].map(|path| path.filter(|path| !path.is_empty()).map(Path::new));
+        let signer = private
+            .map(|path| algorithm.signer(path))
+            .transpose()
+            .map_err(|why| unusable("priv-key", why))?;
+        let is_shared = matches!(algorithm, Method::Hmac(_));
+        let verifier = match (public, &signer) {
+            (Some(path), _) if !is_shared => {
+                algorithm.verifier(path).map_err(|why| unusable("pub-key", why))?
             }
-        };
-        let public = match (public, &private) {
-            (None, None) => return Err(wrong(format!("{method} needs priv-key, or pub-key to verify only"))),
             // Both ends of an HMAC have the same secret, and other private keys contain the public one.
-            (_, Some(private)) if public.is_none() || family == AlgorithmFamily::Hmac => {
-                let known =
-                    Jwk::from_encoding_key(private, algorithm).and_then(|key| DecodingKey::from_jwk(&key));
-                known.map_err(|_| {
-                    wrong(format!("{method} needs pub-key, too: this priv-key does not contain it"))
-                })?
+            (_, Some(signer)) => {
+                algorithm.verifier_of(signer).ok_or_else(|| wrong(format!("{method} needs pub-key, too")))?
             }
-            (Some(path), _) => {
-                let pem = read("pub-key", path)?;
-                let key = match family {
-                    AlgorithmFamily::Rsa => DecodingKey::from_rsa_pem(&pem),
-                    AlgorithmFamily::Ec => DecodingKey::from_ec_pem(&pem),
-                    AlgorithmFamily::Ed => DecodingKey::from_ed_pem(&pem),
-                    AlgorithmFamily::Hmac => {
-                        return Err(wrong(format!("{method} needs priv-key, the shared secret")));
-                    }
-                };
-                key.map_err(|_| unfit("pub-key", path))?
-            }
-            (None, Some(_)) => unreachable!("the second case has these"),
+            _ if is_shared => return Err(wrong(format!("{method} needs priv-key, the shared secret"))),
+            _ => return Err(wrong(format!("{method} needs priv-key, or pub-key to verify only"))),
         };
-        let mut validation = Validation::new(algorithm);
-        validation.leeway = 0;
-        // A token is void in the second of its expiry already (RFC 7519, 4.1.4).
-        validation.reject_tokens_expiring_in_less_than = 1;
-        let jwt = Jwt { algorithm, private, public, validation, ttl };
-        jwt.check_pair().map_err(wrong)?;
-        Ok(jwt)
-    }
-
-    /// Whether the two keys belong together.
-    fn check_pair(&self) -> Result<(), String> {
-        let probe = Caller { name: "probe".to_owned(), revision: 1 };
-        match self.private.as_ref().map(|_| self.sign_for(&probe, TTL_DEFAULT)) {
-            None => Ok(()),
-            Some(Some(token)) if self.verify(&token).is_some() => Ok(()),
-            Some(Some(_)) => Err("priv-key and pub-key do not belong together".to_owned()),
-            Some(None) => Err("priv-key does not sign".to_owned()),
+        if let Some(signer) = &signer
+            && !signer.sign(b"probe").is_some_and(|signature| verifier.accepts(b"probe", &signature))
+        {
+            return Err(wrong("priv-key and pub-key do not belong together".to_owned()));
         }
+        Ok(Jwt { method: method.to_owned(), signer, verifier, ttl })
     }
 
     /// A token for a user; `None` without a private key.
     #[must_use]
     pub fn sign(&self, caller: &Caller) -> Option<String> {
-        self.sign_for(caller, self.ttl)
+        let expiry = now().saturating_add(self.ttl).as_secs();
+        self.sign_claims(&json!({ "username": caller.name, "revision": caller.revision, "exp": expiry }))
     }
 
-    fn sign_for(&self, caller: &Caller, ttl: Duration) -> Option<String> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let claims =
-            Claims { username: caller.name.clone(), revision: caller.revision, exp: (now + ttl).as_secs() };
-        jsonwebtoken::encode(&Header::new(self.algorithm), &claims, self.private.as_ref()?).ok()
+    fn sign_claims(&self, claims: &Value) -> Option<String> {
+        let header = json!({ "alg": self.method, "typ": "JWT" });
+        let message = [&header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+        let signature = self.signer.as_ref()?.sign(message.as_bytes())?;
+        Some(format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 
-    /// The user of a valid token.
+    /// The user of a valid token. As in etcd, `exp` and `nbf` are optional, and claims such as `aud` are ignored.
     #[must_use]
     pub fn verify(&self, token: &str) -> Option<Caller> {
-        let claims = jsonwebtoken::decode::<Claims>(token, &self.public, &self.validation).ok()?.claims;
-        let caller = Caller { name: claims.username, revision: claims.revision };
+        // The configured algorithm decides, and nothing is parsed before the signature is verified.
+        let (message, signature) = token.rsplit_once('.')?;
+        if !self.verifier.accepts(message.as_bytes(), &URL_SAFE_NO_PAD.decode(signature).ok()?) {
+            return None;
+        }
+        let (header, claims) = message.split_once('.')?;
+        let (header, claims) = (decode(header)?, decode(claims)?);
+        let time =
+            |name: &str, absent: f64| claims.get(name).map_or(Some(absent), Value::as_f64).map(f64::floor);
+        // A token is void from the second of its expiry on (RFC 7519, 4.1.4).
+        let is_current = (time("nbf", f64::MIN)?..time("exp", f64::MAX)?).contains(&now().as_secs_f64());
+        let revision = claims["revision"].as_f64().filter(|revision| *revision >= 0.0)? as u64;
         // A caller without a name is a member.
-        (!caller.name.is_empty()).then_some(caller)
+        let name = claims["username"].as_str().filter(|name| !name.is_empty())?;
+        (is_current && header["alg"] == *self.method).then(|| Caller { name: name.to_owned(), revision })
     }
 }
 
@@ -205,9 +163,10 @@ mod tests {
                 Jwt::from_options(&format!("sign-method={method},priv-key={secret}")).expect("a secret"),
             );
         }
-        let kinds: [(&[&str], &rcgen::SignatureAlgorithm); 4] = [
+        let kinds: [(&[&str], &rcgen::SignatureAlgorithm); 5] = [
             (&["ES256"], &rcgen::PKCS_ECDSA_P256_SHA256),
             (&["ES384"], &rcgen::PKCS_ECDSA_P384_SHA384),
+            (&["ES512"], &rcgen::PKCS_ECDSA_P521_SHA512),
             (&["EdDSA"], &rcgen::PKCS_ED25519),
             (&["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"], &rcgen::PKCS_RSA_SHA256),
         ];
@@ -222,10 +181,8 @@ mod tests {
                 let token = all.last().and_then(|jwt| jwt.sign(&caller())).expect("signed");
                 assert_eq!(verifier.verify(&token), Some(caller()), "{method}");
                 assert_eq!(verifier.sign(&caller()), None, "it has no private key");
-                if *method != "EdDSA" {
-                    let alone = Jwt::from_options(&format!("priv-key={private},sign-method={method}"));
-                    assert_eq!(alone.expect("a key").verify(&token), Some(caller()), "{method}");
-                }
+                let alone = Jwt::from_options(&format!("priv-key={private},sign-method={method}"));
+                assert_eq!(alone.expect("a key").verify(&token), Some(caller()), "{method}");
             }
         }
         for (place, jwt) in all.iter().enumerate() {
@@ -245,6 +202,65 @@ mod tests {
         assert_eq!(expired.verify(&expired.sign(&caller()).expect("signed")), None);
     }
 
+    /// Tokens of other issuers need `username` and `revision` alone; `exp` and `nbf` count if they are there.
+    #[test]
+    fn claims_are_judged_as_in_etcd() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, "secret").expect("written");
+        let jwt = Jwt::from_options(&format!("sign-method=HS256,priv-key={}", file.path().display()));
+        let (jwt, now) = (jwt.expect("a secret"), now().as_secs());
+        for (name, value, is_valid) in [
+            ("aud", json!("etcd"), true),
+            ("aud", json!(["a", "b"]), true),
+            ("iat", json!(now + 3600), true),
+            ("exp", json!(now as f64 + 3600.5), true),
+            ("exp", json!(now), false),
+            ("exp", json!(-1), false),
+            ("exp", json!("never"), false),
+            ("exp", Value::Null, false),
+            ("nbf", json!(now), true),
+            ("nbf", json!(now + 3600), false),
+            ("nbf", json!(now as f64 + 3600.5), false),
+            ("nbf", json!("1"), false),
+            ("revision", json!(7.0), true),
+            ("revision", json!(-7), false),
+            ("revision", json!("7"), false),
+            ("username", json!(7), false),
+        ] {
+            let mut claims = json!({ "username": "anna", "revision": 7 });
+            claims[name] = value;
+            let token = jwt.sign_claims(&claims).expect("signed");
+            assert_eq!(jwt.verify(&token), is_valid.then(caller), "{claims}");
+        }
+        let renamed = Jwt { method: "none".to_owned(), ..jwt };
+        let token = renamed.sign(&caller()).expect("signed");
+        assert_eq!(Jwt { method: "HS256".to_owned(), ..renamed }.verify(&token), None, "another `alg`");
+    }
+
+    /// An elliptic key may be in SEC 1, and a certificate may stand for the public key.
+    #[test]
+    fn keys_are_read_as_openssl_writes_them() {
+        use aws_lc_rs::encoding::{AsDer, EcPrivateKeyRfc5915Der};
+        use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
+
+        let directory = tempfile::tempdir().expect("a directory");
+        let [private, public] = ["key", "certificate"].map(|name| directory.path().join(name));
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
+        let pair =
+            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, key.serialized_der()).expect("a key");
+        let sec1: EcPrivateKeyRfc5915Der<'_> = pair.private_key().as_der().expect("encoded");
+        let sec1 = base64::engine::general_purpose::STANDARD.encode(sec1.as_ref());
+        let text = format!("-----BEGIN EC PRIVATE KEY-----\n{sec1}\n-----END EC PRIVATE KEY-----\n");
+        std::fs::write(&private, text).expect("written");
+        std::fs::write(&public, rcgen::CertificateParams::default().self_signed(&key).expect("signed").pem())
+            .expect("written");
+        let keys = format!("priv-key={},pub-key={}", private.display(), public.display());
+        let jwt = Jwt::from_options(&format!("sign-method=ES256,{keys}")).expect("both forms");
+        assert_eq!(jwt.verify(&jwt.sign(&caller()).expect("signed")), Some(caller()));
+        let wrong = Jwt::from_options(&format!("sign-method=ES384,{keys}")).expect_err("another curve");
+        assert!(wrong.to_string().contains("the curve P-384"), "{wrong}");
+    }
+
     /// Wrong options are refused with what is wrong; no message contains a key.
     #[test]
     fn wrong_options_are_refused() {
@@ -256,7 +272,7 @@ mod tests {
         let (key, empty, missing) = (path("key"), path("empty"), path("missing"));
         for (options, why) in [
             (String::new(), "sign-method is missing"),
-            ("sign-method=ES512".to_owned(), "ES512 is not supported"),
+            ("sign-method=ES256K".to_owned(), "ES256K is not supported"),
             ("sign-method=none".to_owned(), "none is not supported"),
             ("sign-method=HS256".to_owned(), "needs priv-key"),
             ("sign-method=RS256".to_owned(), "needs priv-key"),
@@ -265,8 +281,8 @@ mod tests {
             ("colour=red".to_owned(), "there is no option 'colour'"),
             ("sign-method=HS256,sign-method=HS256".to_owned(), "given twice"),
             (format!("sign-method=HS256,priv-key={empty}"), "the shared secret is empty"),
-            (format!("sign-method=HS256,priv-key={missing}"), "cannot read priv-key"),
-            (format!("sign-method=RS256,pub-key={key}"), "is not a PEM key for RS256"),
+            (format!("sign-method=HS256,priv-key={missing}"), "cannot use priv-key"),
+            (format!("sign-method=RS256,pub-key={key}"), "there is no public key"),
             (format!("sign-method=HS256,priv-key={key},ttl=soon"), "ttl"),
             (format!("sign-method=HS256,priv-key={key},ttl=5ms"), "shorter than a second"),
         ] {

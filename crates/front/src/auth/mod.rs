@@ -3,6 +3,7 @@
 //! Users, roles and permissions are in the store ([`synod_kv::auth`]); the service `caller` checks them for each call.
 
 mod jwt;
+mod keys;
 mod password;
 
 use std::sync::Arc;
@@ -14,13 +15,15 @@ pub(crate) use self::password::{hash, is_bcrypt, verify};
 /// The default cost of bcrypt, as in etcd.
 pub const BCRYPT_COST: u32 = 10;
 
-/// How users authenticate (`--auth-token`, `--auth-token-ttl`, `--bcrypt-cost`).
+/// How users authenticate (`--auth-token`, `--auth-token-ttl`, `--bcrypt-cost`, `--client-cert-auth`).
 #[derive(Clone, Debug)]
 pub struct AuthOptions {
     /// The kind of tokens.
     pub tokens: TokenKind,
     /// The cost of new password hashes.
     pub bcrypt_cost: u32,
+    /// Whether the common name of a client's certificate is its user.
+    pub has_certificate_users: bool,
 }
 
 /// The kind of tokens.
@@ -37,6 +40,10 @@ pub enum TokenKind {
 
 impl Default for AuthOptions {
     fn default() -> AuthOptions {
-        AuthOptions { tokens: TokenKind::Simple { ttl: Duration::from_secs(300) }, bcrypt_cost: BCRYPT_COST }
+        AuthOptions {
+            tokens: TokenKind::Simple { ttl: Duration::from_secs(300) },
+            bcrypt_cost: BCRYPT_COST,
+            has_certificate_users: false,
+        }
     }
 }

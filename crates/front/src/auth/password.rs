@@ -19,8 +19,13 @@ const PASSWORD_BYTES_MAX: usize = 72;
 static TURNS: Semaphore = Semaphore::const_new(HASHES_AT_ONCE_MAX);
 
 async fn in_turn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
-    let _turn = TURNS.acquire().await;
-    run_long(work).await
+    let turn = TURNS.acquire().await;
+    // The thread keeps the turn: its work continues when the client gives up.
+    run_long(move || {
+        let _turn = turn;
+        work()
+    })
+    .await
 }
 
 /// The hash of a new password.
@@ -42,6 +47,7 @@ pub(crate) async fn hash(password: String, cost: u32) -> Result<Bytes, Status> {
 /// Whether a password matches its hash. Without a hash it takes as long and does not match, so the time does not tell
 /// which users exist.
 pub(crate) async fn verify(password: String, hash: Option<Bytes>, cost: u32) -> Result<bool, Status> {
+    let hash = hash.filter(|hash| !hash.is_empty());
     in_turn(move || match hash.as_deref().and_then(|hash| std::str::from_utf8(hash).ok()) {
         Some(hash) => bcrypt::verify(password, hash).unwrap_or(false),
         None => {
@@ -61,6 +67,24 @@ pub(crate) fn is_bcrypt(hash: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Work keeps its turn until it is done, although its caller has given up.
+    #[tokio::test]
+    async fn abandoned_work_keeps_its_turn() {
+        let mut releases = Vec::new();
+        for _ in 0..HASHES_AT_ONCE_MAX {
+            let (begin, begun) = tokio::sync::oneshot::channel();
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            releases.push(release);
+            tokio::select! {
+                _ = in_turn(move || (begin.send(()), released.recv())) => unreachable!("it is not released"),
+                _ = begun => {}
+            }
+        }
+        assert_eq!(TURNS.available_permits(), 0);
+        drop(releases);
+        assert_eq!(in_turn(|| 7).await, Ok(7));
+    }
 
     /// A password matches its own hash only; users without one, or with a damaged one, never match.
     #[tokio::test]

@@ -1,10 +1,11 @@
 //! Access control for HTTP: the Host names that the member answers to, and CORS origins.
 //!
 //! A malicious page can make a browser call a server on its user's network by DNS rebinding (CVE-2018-1098,
-//! CVE-2018-1099). The list of host names prevents that.
+//! CVE-2018-1099). The list of host names prevents that. Over TLS the certificate does, and the list does not apply.
 
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 
+use super::Front;
 use crate::body::Body;
 
 /// The allowed hosts and origins.
@@ -48,6 +49,14 @@ impl Access {
         headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
         let names = HeaderValue::from_static("accept, content-type, authorization");
         headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names);
+    }
+}
+
+impl<B> Front<B> {
+    /// The same for a connection with TLS, which may name any host.
+    pub(crate) fn over_tls(&self) -> Front<B> {
+        let access = Access::new(Vec::new(), self.access.origins.clone());
+        Front { service: self.service.clone(), access, ..*self }
     }
 }
 

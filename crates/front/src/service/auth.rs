@@ -120,7 +120,11 @@ impl<B: Backend> Service<B> {
     pub(super) async fn user_change_password(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         let request: pb::AuthUserChangePasswordRequest = decode(body)?;
         self.allow(Call::Users, Level::Linearizable)?;
-        let password = self.hash_of(request.password, &request.hashed_password).await?;
+        // As in etcd, a change to nothing removes the password: no login matches the empty hash.
+        let password = match request.password.is_empty() && request.hashed_password.is_empty() {
+            true => Bytes::new(),
+            false => self.hash_of(request.password, &request.hashed_password).await?,
+        };
         let change = AuthOp::UserPassword { name: request.name, password };
         let (revision, _) = self.propose(who, Op::Auth(change)).await?;
         let header = Some(self.header(revision).message());

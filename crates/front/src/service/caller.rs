@@ -1,8 +1,8 @@
 //! Who makes a call, and whether it may.
 //!
-//! With authentication enabled, a client shows a token (metadata `token` or `authorization`) or, over gRPC, a verified
-//! certificate whose common name is its user. Each call is checked here before it starts, and each operation again when
-//! it is applied ([`synod_kv::auth`]). With authentication disabled this costs one atomic load.
+//! With authentication enabled, a client shows a token (metadata `token` or `authorization`) or, over gRPC and with
+//! `--client-cert-auth`, a verified certificate whose common name is its user. Each call is checked here before it starts,
+//! and each operation again when it is applied ([`synod_kv::auth`]). With authentication disabled this costs one atomic load.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -202,7 +202,7 @@ impl<B: Backend> Service<B> {
                 };
                 (known.ok_or(OpError::TokenInvalid)?, proof)
             }
-            (None, Some(name)) if !name.is_empty() => {
+            (None, Some(name)) if self.options.auth.has_certificate_users && !name.is_empty() => {
                 (Caller { name: name.clone(), revision: 0 }, Proof::Standing)
             }
             (None, _) => return Err(OpError::UserEmpty),

@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use synod_api::etcdserverpb as pb;
+use synod_kv::OpError;
 use synod_kv::auth::Touch;
 use synod_kv::lessor::ttl_min;
 use synod_kv::op::{Op, OpReply};
@@ -63,8 +64,7 @@ impl<B: Backend> Service<B> {
         if request.keys {
             // The result must include keys attached through any member before.
             self.fence_if_any().await?;
-            let store = self.backend.store().read();
-            who.check(&store, |auth, caller| auth.lease(caller, Touch::Read, store.leases(), request.id))?;
+            self.check_lease(who, Touch::Read, request.id)?;
         }
         let time = self.backend.lease_time(request.id).await.map_err(Status::from)?;
         let mut reply = pb::LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
@@ -78,6 +78,19 @@ impl<B: Backend> Service<B> {
         }
         let bytes = reply.keys.len() * size_of::<Bytes>();
         run_if_large(bytes, move || Payload::encode(&reply)).await
+    }
+
+    /// Checks the access to the keys of a lease. As in etcd, a token that is older than the last change of users or
+    /// roles is good enough for root, and for a lease without keys: a keep-alive stream cannot get a new one.
+    fn check_lease(&self, who: &Requester, touch: Touch, id: i64) -> Result<(), OpError> {
+        let store = self.backend.store().read();
+        who.check(&store, |auth, caller| {
+            let has_keys = store.leases().get(id).is_some_and(|lease| lease.keys_after(b"").next().is_some());
+            match has_keys && auth.administer(caller).is_err() {
+                true => auth.lease(caller, touch, store.leases(), id),
+                false => Ok(()),
+            }
+        })
     }
 
     /// The keys of a lease, read in batches: there may be a million.
@@ -144,10 +157,7 @@ impl<B: Backend> Service<B> {
             self.allow(Call::Lease, Level::Linearizable)?;
             if self.is_guarded() {
                 let who = Box::pin(self.identify(metadata)).await?;
-                let store = self.backend.store().read();
-                who.check(&store, |auth, caller| {
-                    auth.lease(caller, Touch::Write, store.leases(), request.id)
-                })?;
+                self.check_lease(&who, Touch::Write, request.id)?;
             }
             // The revision is read first, so that a read at that revision surely finds the lease's keys.
             let header = Some(self.header_now().message());

@@ -1,4 +1,4 @@
-//! The flags of authentication: `--auth-token`, `--auth-token-ttl`, `--bcrypt-cost`.
+//! The flags of authentication: `--auth-token`, `--auth-token-ttl`, `--bcrypt-cost`, `--client-cert-auth`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,5 +28,9 @@ pub(super) fn options(values: &Values) -> Result<AuthOptions, ConfigError> {
             }
         },
     };
-    Ok(AuthOptions { tokens, bcrypt_cost: u32::try_from(cost).unwrap_or(synod_front::auth::BCRYPT_COST) })
+    Ok(AuthOptions {
+        tokens,
+        bcrypt_cost: u32::try_from(cost).unwrap_or(synod_front::auth::BCRYPT_COST),
+        has_certificate_users: values.boolean("client-cert-auth")?,
+    })
 }

@@ -63,6 +63,27 @@ fn bad_values_are_named() {
         ("--max-snapshots=1", "at least 2"),
         ("--cert-file=c.pem", "--key-file is not"),
         ("--client-cert-auth", "needs TLS"),
+        ("--client-cert-auth --cert-file=c --key-file=k", "needs TLS"),
+        ("--trusted-ca-file=ca", "needs TLS"),
+        ("--client-crl-file=crl", "needs TLS"),
+        ("--peer-client-cert-auth --peer-auto-tls", "needs TLS"),
+        ("--peer-cert-allowed-cn=a --peer-trusted-ca-file=ca", "needs TLS"),
+        (
+            "--listen-peer-urls=https://127.0.0.1:1 --peer-cert-allowed-hostname=a",
+            "no certificate is demanded",
+        ),
+        (
+            "--listen-metrics-urls=https://127.0.0.1:1 --auto-tls --client-crl-file=crl",
+            "no certificate is demanded",
+        ),
+        (
+            "--listen-peer-urls=https://127.0.0.1:1 --peer-client-cert-auth --peer-cert-allowed-cn=,",
+            "no name in it",
+        ),
+        (
+            "--listen-peer-urls=https://127.0.0.1:1 --peer-auto-tls --peer-trusted-ca-file=ca",
+            "cannot be enforced",
+        ),
         (
             "--listen-client-urls=https://127.0.0.1:1 --advertise-client-urls=https://a:1",
             "needs a certificate",

@@ -27,7 +27,7 @@ impl Tls {
     /// # Errors
     /// For the first invalid value or contradiction.
     pub(super) fn read(values: &Values, data_dir: &Path, ports: &Ports) -> Result<Tls, ConfigError> {
-        let clients = clients(values, data_dir, &ports.clients)?;
+        let clients = clients(values, data_dir, ports)?;
         Ok(Tls { clients, peers: peers(values, data_dir, &ports.peers)? })
     }
 }
@@ -58,6 +58,8 @@ pub struct PeerTls {
     pub port: Option<PortTls>,
     /// For dialled connections to `https` addresses.
     pub dialled: ClientFiles,
+    /// The revocation lists, which apply to dialled members too.
+    pub revoked: Option<PathBuf>,
     /// Whether the hosts in a peer's certificate are compared with its address.
     pub checks_hosts: bool,
     /// The local address of dialled connections.
@@ -104,6 +106,8 @@ struct Names {
     authorities: &'static str,
     asks_clients: &'static str,
     revoked: &'static str,
+    /// The flags that list allowed names.
+    allowed: &'static [&'static str],
     automatic: &'static str,
     /// Below the data folder, as in etcd.
     folder: &'static str,
@@ -115,6 +119,7 @@ const CLIENTS: Names = Names {
     authorities: "trusted-ca-file",
     asks_clients: "client-cert-auth",
     revoked: "client-crl-file",
+    allowed: &["client-cert-allowed-cn", "client-cert-allowed-hostname"],
     automatic: "auto-tls",
     folder: "fixtures/client",
 };
@@ -125,9 +130,52 @@ const PEERS: Names = Names {
     authorities: "peer-trusted-ca-file",
     asks_clients: "peer-client-cert-auth",
     revoked: "peer-crl-file",
+    allowed: &["peer-cert-allowed-cn", "peer-cert-allowed-hostname"],
     automatic: "peer-auto-tls",
     folder: "fixtures/peer",
 };
+
+impl Names {
+    /// The first flag that is set of those that admit only some of the valid certificates.
+    fn narrowing(&self, values: &Values) -> Option<&'static str> {
+        self.allowed.iter().copied().chain([self.revoked]).find(|flag| !values.get(flag).is_empty())
+    }
+
+    /// Refuses a flag that restricts access and would have no effect. `demand` is the flag that demands certificates.
+    fn check_enforced(
+        &self,
+        values: &Values,
+        demand: Option<&str>,
+        addresses: &[Address],
+    ) -> Result<(), ConfigError> {
+        let Some(flag) = demand.or(self.narrowing(values)) else { return Ok(()) };
+        if !addresses.iter().any(|address| address.scheme.is_tls()) {
+            return Err(ConfigError::new(format!(
+                "--{flag} needs TLS, and would restrict nothing: set --{} and --{} and listen at https://, or remove it",
+                self.certificate, self.key
+            )));
+        }
+        if demand.is_none() && values.path(self.authorities).is_none() {
+            return Err(ConfigError::new(format!(
+                "--{flag} would restrict nothing, because no certificate is demanded: set --{}, or remove it",
+                self.authorities
+            )));
+        }
+        if let Some(flag) =
+            self.allowed.iter().find(|flag| !values.get(flag).is_empty() && values.words(flag).is_empty())
+        {
+            return Err(ConfigError::new(format!(
+                "--{flag} is set, but has no name in it: list some, or remove it"
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Whether members present generated certificates to each other, which no CA has signed.
+fn has_generated_peers(values: &Values) -> bool {
+    values.boolean(PEERS.automatic).unwrap_or(false) && values.get(PEERS.certificate).is_empty()
+}
 
 fn port(
     values: &Values,
@@ -155,13 +203,6 @@ fn port(
             let folder = data_dir.join(flags.folder);
             (Certificate::Generated { folder, hosts, years: years as u32 }, Default::default())
         }
-        // Somebody who asks for certificates must not get plain text.
-        None if asks && addresses.iter().all(|address| !address.scheme.is_tls()) => {
-            return Err(ConfigError::new(format!(
-                "--{} needs TLS: set --{} and --{}, and listen at https://",
-                flags.asks_clients, flags.certificate, flags.key
-            )));
-        }
         None => return Ok(None),
     };
     let files = ServerFiles {
@@ -176,7 +217,11 @@ fn port(
 }
 
 /// Reads the flags for clients.
-fn clients(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Option<PortTls>, ConfigError> {
+fn clients(values: &Values, data_dir: &Path, ports: &Ports) -> Result<Option<PortTls>, ConfigError> {
+    let addresses = &ports.clients;
+    let demand = values.boolean(CLIENTS.asks_clients)?.then_some(CLIENTS.asks_clients);
+    let demand = demand.or(values.path(CLIENTS.authorities).map(|_| CLIENTS.authorities));
+    CLIENTS.check_enforced(values, demand, &[&ports.clients[..], &ports.http, &ports.metrics].concat())?;
     let hosts = values.words("client-cert-allowed-hostname");
     let allowed = Allowed { hosts, common_names: values.words("client-cert-allowed-cn") };
     let mut port = port(values, &CLIENTS, allowed, data_dir, addresses)?;
@@ -198,15 +243,34 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
             "--peer-cert-allowed-cn and --peer-cert-allowed-hostname exclude one another: choose one",
         ));
     }
-    let port = port(values, &PEERS, allowed.clone(), data_dir, addresses)?;
+    // --peer-trusted-ca-file alone is no demand here: a member that listens in plain text needs it to dial.
+    PEERS.check_enforced(
+        values,
+        values.boolean(PEERS.asks_clients)?.then_some(PEERS.asks_clients),
+        addresses,
+    )?;
+    let mut port = port(values, &PEERS, allowed.clone(), data_dir, addresses)?;
     check_schemes("listen-peer-urls", addresses, port.is_some(), "--peer-cert-file and --peer-key-file")?;
     let shown = match pair(values, "peer-client-cert-file", "peer-client-key-file")? {
         Some(files) => Some(files),
         None => pair(values, "peer-cert-file", "peer-key-file")?,
     };
+    let is_generated = has_generated_peers(values);
+    if is_generated && let Some(port) = &mut port {
+        let authorities =
+            values.path(PEERS.authorities).filter(|_| shown.is_none()).map(|_| PEERS.authorities);
+        if let Some(flag) = authorities.or(PEERS.narrowing(values)) {
+            return Err(ConfigError::new(format!(
+                "--{flag} cannot be enforced with the generated certificates of --peer-auto-tls: \
+                 set --peer-cert-file and --peer-key-file, or remove it"
+            )));
+        }
+        // As in etcd, --peer-client-cert-auth alone is dropped, with a warning: no generated certificate could meet it.
+        port.files.asks_clients &= shown.is_some();
+    }
     let dialled = ClientFiles {
         // Generated certificates prove nothing about a member.
-        trusts_everybody: matches!(&port, Some(PortTls { certificate: Certificate::Generated { .. }, .. })),
+        trusts_everybody: is_generated,
         identity: shown,
         rules: Rules {
             authorities: values.path("peer-trusted-ca-file"),
@@ -216,7 +280,13 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
         },
     };
     let skips = "peer-skip-client-san-verification";
-    Ok(PeerTls { port, dialled, checks_hosts: !values.boolean(skips)?, local: local(values)? })
+    Ok(PeerTls {
+        port,
+        dialled,
+        revoked: values.path(PEERS.revoked),
+        checks_hosts: !values.boolean(skips)?,
+        local: local(values)?,
+    })
 }
 
 /// The address to dial from: `--local-address`, or the first one that is advertised.
@@ -246,13 +316,25 @@ fn check_schemes(flag: &str, addresses: &[Address], has_tls: bool, needed: &str)
 /// What an operator should know about these flags.
 pub(super) fn remarks(values: &Values, clients: &[Address], peers: &[Address]) -> Vec<String> {
     let mut remarks = Vec::new();
-    let lists = [("cert-file", "listen-client-urls", clients), ("peer-cert-file", "listen-peer-urls", peers)];
-    for (file, flag, addresses) in lists {
-        for address in addresses.iter().filter(|address| address.scheme == Scheme::Http) {
-            if !values.get(file).is_empty() {
-                remarks.push(format!("--{flag}: {address} is plain text, although --{file} is set"));
+    for (flags, listen, addresses) in
+        [(&CLIENTS, "listen-client-urls", clients), (&PEERS, "listen-peer-urls", peers)]
+    {
+        let is_set = |flag: &&str| !values.get(flag).is_empty();
+        if let Some(file) = [flags.certificate, flags.authorities].into_iter().find(is_set) {
+            for address in addresses.iter().filter(|address| address.scheme == Scheme::Http) {
+                remarks.push(format!("--{listen}: {address} is plain text, although --{file} is set"));
             }
         }
+        if !values.boolean(flags.asks_clients).unwrap_or(false) || is_set(&flags.authorities) {
+            continue;
+        }
+        let is_dropped = flags.automatic == PEERS.automatic
+            && has_generated_peers(values)
+            && !is_set(&"peer-client-cert-file");
+        remarks.push(match is_dropped {
+            true => "--peer-client-cert-auth has no effect with --peer-auto-tls: anybody who reaches the peer port can act as a member".to_owned(),
+            false => format!("--{} without --{} admits certificates of every CA that this machine trusts", flags.asks_clients, flags.authorities),
+        });
     }
     if let Ok(choices) = choices(values)
         && !choices.left_out.is_empty()

@@ -42,7 +42,12 @@ impl PeerSecurity {
     pub(crate) fn open(settings: &PeerTls) -> Result<PeerSecurity, TlsError> {
         let port =
             settings.port.as_ref().map(|port| port.files()?.open().map(|side| TlsPort::new(side, "peer")));
-        Ok(PeerSecurity { port: port.transpose()?, ..PeerSecurity::dialling(settings) })
+        let security = PeerSecurity { port: port.transpose()?, ..PeerSecurity::dialling(settings) };
+        // A file that cannot be used stops the start, instead of every later connection.
+        if security.port.is_some() && settings.dialled.rules.authorities.is_some() {
+            security.side()?;
+        }
+        Ok(security)
     }
 
     fn side(&self) -> Result<Arc<ClientSide>, TlsError> {
@@ -50,7 +55,8 @@ impl PeerSecurity {
         if let Some(side) = &*dialled {
             return Ok(side.clone());
         }
-        let side = Arc::new(self.settings.dialled.clone().open()?);
+        let side =
+            Arc::new(self.settings.dialled.clone().open_with_revocations(self.settings.revoked.clone())?);
         *dialled = Some(side.clone());
         Ok(side)
     }
@@ -137,8 +143,7 @@ async fn check_hosts(
     if addresses.contains(&from) || (names.is_empty() && addresses.is_empty()) {
         return Ok(());
     }
-    let wildcards: Vec<&str> = names.iter().filter_map(|name| name.strip_prefix('*')).collect();
-    let covered = |host: &&String| wildcards.iter().any(|suffix| host.ends_with(suffix));
+    let covered = |host: &&String| names.iter().any(|name| synod_tls::covers(name, host));
     let plain = names.iter().filter(|name| !name.starts_with('*'));
     for host in plain.chain(members.iter().filter(covered)) {
         let found = tokio::net::lookup_host((host.as_str(), 0)).await;

@@ -1,7 +1,11 @@
 //! TLS as operators use it: members that encrypt their connections, clients with certificates, and certificates that
 //! are replaced while clients write.
 
+mod chains;
+#[path = "../common/mod.rs"]
 mod common;
+mod matrix;
+mod settings;
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -18,6 +22,12 @@ struct Member {
     endpoint: String,
     port: u16,
     log: PathBuf,
+}
+
+impl Member {
+    fn has_exited(&mut self) -> bool {
+        self.child.try_wait().expect("a child").is_some()
+    }
 }
 
 impl Drop for Member {
@@ -95,8 +105,8 @@ fn who_has_a_certificate_is_served() {
     let plain = endpoint.replace("https", "http");
     for (endpoint, authority, identity, why) in [
         (endpoint, &ours, None, "certificate"),
-        (endpoint, &ours, Some(&stranger), "alert"),
-        (endpoint, &others, Some(&alice), "UnknownIssuer"),
+        (endpoint, &ours, Some(&stranger), "remote error: tls: unknown certificate authority"),
+        (endpoint, &others, Some(&alice), "signed by an unknown authority"),
         (&plain, &ours, Some(&alice), "this port speaks TLS"),
     ] {
         let (served, text) = synod(endpoint, &authority.file, identity, &["get", "a"]);
@@ -136,7 +146,11 @@ fn certificates_are_replaced_while_clients_write() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("started");
-    std::thread::sleep(Duration::from_secs(1));
+    until("the load writes", || {
+        let (_, text) = synod(&member.endpoint, &former.file, Some(&alice), &["get", "a", "-w", "json"]);
+        let answer: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+        answer["header"]["revision"].as_i64() > Some(20)
+    });
     // Another authority vouches for the new one: who trusts only that one can connect from now on.
     let folder_of_next = folder.path().join("next");
     fs::create_dir(&folder_of_next).expect("a folder");
@@ -147,7 +161,7 @@ fn certificates_are_replaced_while_clients_write() {
     let (served, text) = synod(&member.endpoint, &next.file, Some(&alice), &["get", "a"]);
     assert!(served, "{text}");
     let (served, text) = synod(&member.endpoint, &former.file, Some(&alice), &["get", "a"]);
-    assert!(!served && text.contains("UnknownIssuer"), "{text}");
+    assert!(!served && text.contains("signed by an unknown authority"), "{text}");
     let output = load.wait_with_output().expect("it ends");
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("a report");
     let log = fs::read_to_string(&member.log).unwrap_or_default();

@@ -1,0 +1,41 @@
+//! The certificate and key that one side of a connection presents.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+
+use crate::{PROVIDER, TlsError, names, pem, profile, refusal};
+
+/// The log warns of a certificate that expires within this time.
+const EXPIRES_SOON: Duration = Duration::from_secs(14 * 24 * 3600);
+
+/// Reads a certificate with its intermediate CAs, and its key. rustls' own check of the pair would refuse version 1.
+pub(crate) fn read(certificate: &Path, key: &Path) -> Result<Arc<SingleCertAndKey>, TlsError> {
+    let chain = pem::certificates(certificate)?;
+    match names::time_left(&chain[0]) {
+        Some(Duration::ZERO) => {
+            tracing::warn!(file = %certificate.display(), "the certificate has expired: the other side will refuse it");
+        }
+        Some(left) if left < EXPIRES_SOON => {
+            let days = left.as_secs() / (24 * 3600);
+            tracing::warn!(file = %certificate.display(), days, "the certificate expires soon");
+        }
+        _ => {}
+    }
+    let public = profile::parse(&chain[0])
+        .and_then(|leaf| profile::check_key(&leaf).map(|()| leaf.public_key().raw.to_vec()))
+        .map_err(|why| TlsError::in_file(certificate, refusal::sentence(&why.into())))?;
+    let signer = PROVIDER.key_provider.load_private_key(pem::private_key(key)?).map_err(|_| {
+        TlsError::in_file(
+            key,
+            format!("the key is damaged or not supported: use {}", profile::SUPPORTED_KEYS),
+        )
+    })?;
+    if signer.public_key().is_none_or(|own| *own != *public) {
+        let (certificate, key) = (certificate.display(), key.display());
+        return Err(TlsError::new(format!("{certificate} and {key} do not belong together")));
+    }
+    Ok(Arc::new(CertifiedKey::new(chain, signer).into()))
+}

@@ -1,0 +1,107 @@
+//! Reloading what was read from files when one of them has changed.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use crate::TlsError;
+
+/// A file that changed so recently may be in the middle of being written: it is looked at again.
+const SETTLED_AFTER: Duration = Duration::from_secs(1);
+
+/// Something that is made from files, and made anew when one of them has changed.
+pub struct Renewed<T> {
+    paths: Vec<PathBuf>,
+    make: Box<dyn Fn() -> Result<T, TlsError> + Send + Sync>,
+    held: Mutex<Held<T>>,
+}
+
+struct Held<T> {
+    made: Arc<T>,
+    seen: Vec<Print>,
+    /// Whether the files could not be used as they were seen last.
+    is_outdated: bool,
+}
+
+/// What tells one state of a file from another.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Print {
+    /// Nothing can be said: look again.
+    Unsettled,
+    File {
+        device: u64,
+        inode: u64,
+        length: u64,
+        changed: (i64, i64),
+    },
+}
+
+impl Print {
+    fn of(path: &Path) -> Print {
+        let Ok(found) = fs::metadata(path) else { return Print::Unsettled };
+        let changed = UNIX_EPOCH + Duration::from_secs(found.ctime().max(0).unsigned_abs());
+        match SystemTime::now().duration_since(changed) {
+            Ok(age) if age > SETTLED_AFTER => Print::File {
+                device: found.dev(),
+                inode: found.ino(),
+                length: found.len(),
+                changed: (found.ctime(), found.ctime_nsec()),
+            },
+            _ => Print::Unsettled,
+        }
+    }
+}
+
+impl<T> Renewed<T> {
+    /// Makes it for the first time.
+    ///
+    /// # Errors
+    /// The error that `make` returns.
+    pub(crate) fn new(
+        paths: Vec<PathBuf>,
+        make: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,
+    ) -> Result<Renewed<T>, TlsError> {
+        let seen = paths.iter().map(|path| Print::of(path)).collect();
+        let made = Arc::new(make()?);
+        Ok(Renewed { paths, make: Box::new(make), held: Mutex::new(Held { made, seen, is_outdated: false }) })
+    }
+
+    /// What the files say now. While they cannot be used, what they said before: a certificate and its key are seldom replaced in the same
+    /// moment.
+    pub fn current(&self) -> Arc<T> {
+        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let was_outdated = held.is_outdated;
+        if let Err(error) = self.refresh(&mut held)
+            && !was_outdated
+        {
+            tracing::warn!(%error, "certificates have changed and cannot be used: the former ones stay");
+        }
+        held.made.clone()
+    }
+
+    /// What the files say now, or why they cannot be used.
+    pub(crate) fn latest(&self) -> Result<Arc<T>, TlsError> {
+        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        self.refresh(&mut held)?;
+        Ok(held.made.clone())
+    }
+
+    fn refresh(&self, held: &mut Held<T>) -> Result<(), TlsError> {
+        let now: Vec<Print> = self.paths.iter().map(|path| Print::of(path)).collect();
+        // A failure is retried even if no file has changed: the process may have been out of file descriptors.
+        if now == held.seen && !now.contains(&Print::Unsettled) && !held.is_outdated {
+            return Ok(());
+        }
+        held.is_outdated = true;
+        *held = Held { made: Arc::new((self.make)()?), seen: now, is_outdated: false };
+        Ok(())
+    }
+}
+
+impl<T> std::fmt::Debug for Renewed<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Renewed").field("paths", &self.paths).finish_non_exhaustive()
+    }
+}
