@@ -15,9 +15,10 @@ use crate::common::{SYNOD, free_ports, quiet};
 use crate::specimen::Running;
 
 /// Keys that restrict access and that Synod cannot enforce, so that it refuses a value. `TLSInfo` is that of clients and peers.
+/// The last three are refused only without TLS, as in the recorded files.
 const REFUSED: &str = "TLSInfo.TrustedCAFile TLSInfo.ClientCertAuth TLSInfo.ServerName TLSInfo.CipherSuites TLSInfo.MinVersion \
     TLSInfo.MaxVersion TLSInfo.AllowedCNs TLSInfo.AllowedHostnames ClientTLSInfo.EmptyCN discovery-config.client.secure.server-name \
-    discovery-config.client.auth.token";
+    discovery-config.client.auth.token TLSInfo.CRLFile TLSInfo.AllowedCN TLSInfo.AllowedHostname";
 /// By form, the keys with which Synod starts and etcd does not.
 const TOLERATED: [(&str, &str); 5] = [
     (
