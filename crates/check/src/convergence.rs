@@ -159,15 +159,18 @@ impl Object<'_> {
                 element.known_by = Some(i);
             }
         };
-        let mut previous: (&[Value], Time) = (&[], NEVER);
+        // Reads mostly repeat elements. A table of when each was first read saves hashing them, if it is worth its size.
+        let read: usize = self.part.iter().filter_map(|&i| members(self.at(i))).map(<[_]>::len).sum();
+        let mut first_read = vec![NEVER; self.history.values.len().min(read)];
         for &i in &self.part {
             let operation = self.at(i);
-            if let Some(members) = members(operation) {
-                // Reads mostly repeat the one before, and then prove nothing new.
-                let known = if previous.1 <= operation.completed { previous.0 } else { &[] };
-                let same = members.iter().zip(known).take_while(|(one, other)| one == other).count();
-                members[same..].iter().for_each(|member| prove(elements.entry(*member).or_default(), i));
-                previous = (members, operation.completed);
+            for member in members(operation).unwrap_or_default() {
+                match first_read.get_mut(member.0 as usize) {
+                    Some(first) if *first <= operation.completed => continue,
+                    Some(first) => *first = operation.completed,
+                    None => {}
+                }
+                prove(elements.entry(*member).or_default(), i);
             }
             let (Call::Add(value) | Call::Remove(value)) = operation.call else { continue };
             let element = elements.entry(value).or_default();

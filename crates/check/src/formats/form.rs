@@ -399,7 +399,7 @@ impl<'a> Reader<'a> {
     fn atom(&mut self) {
         while let Some(byte) = self.peek() {
             if byte <= b' '
-                || b",;()[]{}\"".contains(&byte)
+                || matches!(byte, b',' | b';' | b'(' | b')' | b'[' | b']' | b'{' | b'}' | b'"')
                 || (byte == 0xc2 && self.bytes.get(self.at + 1) == Some(&0xa0))
                 || (self.notation == Notation::Json && byte == b':')
             {

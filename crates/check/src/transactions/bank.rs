@@ -4,7 +4,7 @@
 //! snapshot has the same total, so two reads with different totals break snapshot isolation and all above it;
 //! and serializability is a search in which everything is concurrent. Otherwise the verdict is unknown.
 
-use super::ledger;
+use super::{ledger, reach};
 use crate::budget::Budget;
 use crate::history::{Call, Clock, History, NEVER};
 use crate::linearizable;
@@ -57,7 +57,7 @@ fn limited<'a>(history: &History, budget: &Budget<'a>) -> Budget<'a> {
     Budget { steps_max: budget.steps_max / divisor, ..*budget }
 }
 
-/// Linearizability. Only the general search can refute it, and only the one of [`ledger`] copes with many timeouts.
+/// Linearizability. With many timeouts the general search rarely ends: [`reach`] may refute it, and [`ledger`] prove it.
 fn linearize(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
     if history.clock == Clock::PerProcess {
         return linearizable::check(history, budget);
@@ -67,6 +67,9 @@ fn linearize(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
         let first = linearizable::check(history, &Budget { steps_max, ..*budget });
         if first.0.decided().is_some() {
             return first;
+        }
+        if let Some(evidence) = reach::unreachable_balance(history) {
+            return (Verdict::Violated(evidence), "ranges of balances".into());
         }
         if let Some(order) =
             ledger::linearize(history, budget).filter(|order| is_linearization(history, order))

@@ -10,7 +10,7 @@
 //! - `piece`: the smallest part that still violates a level; `relations`, `anomaly`, `words` and `brief`: its
 //!   name and explanation
 //! - `uncommitted`: read uncommitted; `single`: transactions of one access
-//! - `bank` (with `ledger` and `timeouts`): accounts, whose transfers contain no reads
+//! - `bank` (with `reach`, `ledger` and `timeouts`): accounts, whose transfers contain no reads
 //!
 //! A list-append history contains its order of writes, so only unread appends need a search. Transactions name
 //! the items that they touch; predicates are left out.
@@ -27,6 +27,7 @@ mod net;
 mod order;
 mod pairs;
 mod piece;
+mod reach;
 mod relations;
 mod rows;
 mod schedule;

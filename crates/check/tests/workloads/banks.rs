@@ -6,7 +6,7 @@ mod teller;
 use synod_check::assessment::{Assessment, Requirement};
 use synod_check::budget::Budget;
 use synod_check::guarantees::Guarantee;
-use synod_check::verdict::Level;
+use synod_check::verdict::Verdict;
 
 use super::{events, holds, read, verdict};
 
@@ -54,7 +54,7 @@ fn timeouts_do_not_prevent_a_verdict() {
     }
 }
 
-/// A read that no choice of timed-out transfers explains is never accepted.
+/// A read that no choice of timed-out transfers explains is accused.
 #[test]
 fn timeouts_do_not_excuse_everything() {
     let mut text =
@@ -62,6 +62,7 @@ fn timeouts_do_not_excuse_everything() {
     text += &events(&["999 read nil -> {0 400}"]);
     let recording = read(&text);
     let assessment = Assessment::of(&recording, &Budget { steps_max: 1_000_000, ..Budget::default() });
-    assert_ne!(assessment.report.decided(Level::Linearizable), Some(true));
+    let Verdict::Violated(evidence) = &assessment.report.findings[0].verdict else { panic!("not refuted") };
+    assert!(evidence.reason.starts_with("process 999 read 400 in account 0, and"), "{}", evidence.reason);
     assert_eq!(assessment.decided(Requirement::Guarantee(Guarantee::Bank)), Some(true));
 }
