@@ -93,6 +93,22 @@ fn agreement_is_not_consistency() {
     assert_eq!(told["data"]["agree"], true);
 }
 
+/// Writers count up, so the value that a stale read returned is lower than the one that had replaced it.
+#[test]
+fn agreement_accuses_the_stale_read() {
+    let told = holds(&["agreement"]);
+    for row in &told["data"]["rows"].as_array().expect("four levels")[1..] {
+        let why = row["why"].as_str().expect("a violation");
+        let (read, write) = why.split_once(" after ").expect("a read after a write");
+        let value = |part: &str| {
+            let (_, value) = part.split_once('=').expect("a key and its value");
+            // A key that was never written reads as nil.
+            value.split(' ').next().and_then(|number| number.parse::<u64>().ok()).unwrap_or(0)
+        };
+        assert!(write.contains("had replaced it") && value(read) < value(write), "{why}");
+    }
+}
+
 /// Windows close, and a year has its nines.
 #[test]
 fn windows_and_nines() {
