@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::assessment::{Assessment, Requirement};
+use crate::explain;
 use crate::guarantees::GuaranteeFinding;
 use crate::history::{Datum, History};
 use crate::reading;
@@ -108,6 +109,8 @@ struct LevelObject<'a> {
 #[derive(Serialize)]
 struct EvidenceObject<'a> {
     reason: &'a str,
+    sentence: String,
+    sufficient: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     anomaly: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -275,7 +278,7 @@ fn judged<'a>(
 ) -> LevelObject<'a> {
     let (evidence, unknown) = match verdict {
         Verdict::Holds(_) => (None, None),
-        Verdict::Violated(found) => (Some(evidence(history, found)), None),
+        Verdict::Violated(found) => (Some(evidence(history, Level::by_name(level), found)), None),
         Verdict::Unknown(exhausted) => {
             (None, Some(UnknownObject { limit: exhausted.limit.name(), progress: &exhausted.progress }))
         }
@@ -290,10 +293,13 @@ fn judged<'a>(
     }
 }
 
-fn evidence<'a>(history: &History, evidence: &'a Evidence) -> EvidenceObject<'a> {
+fn evidence<'a>(history: &History, level: Option<Level>, evidence: &'a Evidence) -> EvidenceObject<'a> {
     let id = |i: u32| history.operations[i as usize].id;
     EvidenceObject {
         reason: &evidence.reason,
+        sentence: level
+            .map_or_else(|| evidence.reason.clone(), |level| explain::headline(history, level, evidence)),
+        sufficient: evidence.sufficient,
         anomaly: Anomaly::of(&evidence.reason).map(Anomaly::name),
         key: evidence.key.map(|key| history.key(key).to_string()),
         operations: evidence

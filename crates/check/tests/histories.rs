@@ -19,13 +19,17 @@ fn example(name: &str) -> History {
 /// File, model, and what the first sentence says: that it is linearizable, or why not; nothing where no real time is recorded, so
 /// that it is not asked.
 const EXAMPLES: [(&str, ModelKind, &str); 9] = [
-    ("stale-read.edn", Register, "process 1 read draft after final had replaced it"),
-    ("lost-element.edn", Queue, "7 was acknowledged and never came out, yet later nothing was found"),
+    ("stale-read.edn", Register, r#"process 1 read "draft" after "final" had replaced it"#),
+    (
+        "lost-element.edn",
+        Queue,
+        "process 1 found nothing after process 0 enqueued 7, and nothing had dequeued 7",
+    ),
     ("sets-by-key.edn", Set, "linearizable"),
     ("versions.edn", Versioned, "process 2 read 0=3 (version 1) after 0=4 had replaced it"),
     ("long-fork.edn", TxnRegister, "not linearizable"),
     ("cart.jsonl", Register, "process ben read cart=[milk eggs] after cart=[milk] had replaced it"),
-    ("stack.jsonl", Stack, "a came out before b, which was pushed on it"),
+    ("stack.jsonl", Stack, r#"process 1 popped "a" before process 1 popped "b""#),
     ("history.txt", Register, "linearizable"),
     ("skew.hist", TxnRegister, ""),
 ];

@@ -25,7 +25,7 @@ fn a_report_begins_with_what_is_wrong() {
     let lines: Vec<&str> = said.lines().collect();
     assert_eq!(
         lines[0],
-        "stale-read.edn: not linearizable: process 1 read draft after final had replaced it"
+        r#"stale-read.edn: not linearizable: process 1 read "draft" after "final" had replaced it"#
     );
     assert!(lines[1].contains("3 operations of 2 processes, 0 without an answer"), "{said}");
     assert_eq!(lines[2], "  read as: a register; --model says otherwise");

@@ -6,6 +6,13 @@ pub(crate) struct Impossible {
     pub(crate) reason: String,
 }
 
+impl Impossible {
+    /// Operations whose sentence is left to [`describe`](crate::explain::sentence::describe).
+    pub(crate) fn among(operations: Vec<u32>) -> Impossible {
+        Impossible { operations, reason: String::new() }
+    }
+}
+
 /// The result of a check.
 pub(crate) enum Checked {
     /// A linearization; empty if none is built.

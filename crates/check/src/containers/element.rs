@@ -60,13 +60,35 @@ impl Item {
 }
 
 /// Why a take cannot have found nothing: at every moment one of these elements was inside.
-pub(super) fn not_empty(history: &History, chain: &[&Element]) -> String {
-    let shown: Vec<String> = chain.iter().map(|element| words::short(history.value(element.value))).collect();
-    match (&shown[..], chain) {
-        ([one], [element]) if element.taken.is_none() => {
-            format!("{one} was acknowledged and never came out, yet later nothing was found")
+pub(super) fn not_empty(history: &History, empty: u32, chain: &[&Element]) -> String {
+    let did = |i: u32| words::clause(history, i);
+    match chain {
+        [Element { put, taken: Some(taken), .. }] => {
+            format!("{} after {} and before {}", did(empty), did(*put), did(*taken))
         }
-        ([one], _) => format!("nothing was found although {one} was there"),
-        _ => format!("nothing was found although something was always there: {}", words::in_turn(&shown)),
+        [element] => {
+            format!("{} after {}, and {}", did(empty), did(element.put), not_taken(history, element))
+        }
+        _ => format!("{} although an element was always there: {}", did(empty), in_turn(history, chain)),
     }
+}
+
+/// Why `taken` cannot have come out: `skipped` had to come out first. `puts` are the two in the order they went in.
+pub(super) fn out_of_turn(history: &History, taken: u32, skipped: &Element, puts: [&Element; 2]) -> String {
+    let did = |i: u32| words::clause(history, i);
+    let went_in = format!("{} before {}", did(puts[0].put), did(puts[1].put));
+    match skipped.taken.filter(|&later| history.operations[later as usize].is_ok()) {
+        Some(later) => format!("{} before {}, although {went_in}", did(taken), did(later)),
+        None => format!("{}, although {went_in}, and {}", did(taken), not_taken(history, skipped)),
+    }
+}
+
+fn not_taken(history: &History, element: &Element) -> String {
+    format!("nothing had {} {}", words::container_verbs(history).1, words::value(history, element.value))
+}
+
+/// The values of some elements: "3, then 4".
+pub(super) fn in_turn(history: &History, elements: &[&Element]) -> String {
+    let values: Vec<String> = elements.iter().map(|element| words::value(history, element.value)).collect();
+    words::in_turn(&values)
 }

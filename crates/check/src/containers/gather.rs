@@ -46,16 +46,17 @@ pub(super) fn elements(history: &History, part: &[u32]) -> Result<Elements, Chec
             continue;
         }
         let slot = known.entry(*value).or_default();
-        let shown = words::short(history.value(*value));
         match (slot.put, slot.taken) {
             (_, Some(first)) => {
                 let mut operations = vec![first, i];
                 operations.extend(slot.put);
-                return Err(impossible(operations, format!("{shown} came out twice, but went in only once")));
+                let (both, (put, _)) = (words::listed(history, &[first, i]), words::container_verbs(history));
+                return Err(impossible(operations, format!("{both}, but it was {put} only once")));
             }
-            (None, _) => return Err(from_nowhere(history, part, *value, i, &shown)),
+            (None, _) => return Err(from_nowhere(history, part, *value, i)),
             (Some(put), None) if of(i).completed < of(put).invoked => {
-                return Err(impossible(vec![put, i], format!("{shown} came out before it was put in")));
+                let reason = format!("{} before {}", words::clause(history, i), words::clause(history, put));
+                return Err(impossible(vec![put, i], reason));
             }
             (Some(_), None) => slot.taken = Some(i),
         }
@@ -79,13 +80,15 @@ pub(super) fn elements(history: &History, part: &[u32]) -> Result<Elements, Chec
 }
 
 /// An element came out that no operation put in.
-fn from_nowhere(history: &History, part: &[u32], value: Value, taken: u32, shown: &str) -> Checked {
+fn from_nowhere(history: &History, part: &[u32], value: Value, taken: u32) -> Checked {
     let of = |i: u32| &history.operations[i as usize];
     let failed = part.iter().copied().find(|&i| of(i).call == Call::Enqueue(value));
+    let (did, (put, _)) = (words::clause(history, taken), words::container_verbs(history));
     match failed {
         Some(failed) => {
-            impossible(vec![failed, taken], format!("{shown} came out, which only a failed operation put in"))
+            let who = words::who(history, of(failed));
+            impossible(vec![failed, taken], format!("{did}, which only a failed operation of {who} {put}"))
         }
-        None => impossible(vec![taken], format!("{shown} came out, but was never put in")),
+        None => impossible(vec![taken], format!("{did}, which was never {put}")),
     }
 }

@@ -7,7 +7,7 @@
 
 use super::checked::{Checked, impossible};
 use super::cover::{Growing, chain_of};
-use super::element::{Element, Elements, not_empty};
+use super::element::{Element, Elements, in_turn, not_empty};
 use crate::explain::words;
 use crate::history::{History, Time};
 
@@ -57,17 +57,11 @@ fn in_the_way(
         None if all.loose.is_empty() => chain_of(less, window).unwrap_or_default(),
         None => return Checked::Declined("a take of unknown outcome may have taken what never came out"),
     };
-    let shown: Vec<String> = chain.iter().map(|element| words::short(history.value(element.value))).collect();
-    let reason = match (element, &shown[..]) {
-        (Some(element), [one]) => {
-            let taken = words::short(history.value(element.value));
-            format!("{taken} came out although {one}, which is less, was there")
-        }
-        (Some(element), several) => {
-            let taken = words::short(history.value(element.value));
-            format!("{taken} came out although something less was always there: {}", words::in_turn(several))
-        }
-        (None, _) => not_empty(history, &chain),
+    let (did, values) = (words::clause(history, taken), in_turn(history, &chain));
+    let reason = match (element, &chain[..]) {
+        (Some(_), [_]) => format!("{did} although {values}, which is less, was there"),
+        (Some(_), _) => format!("{did} although something less was always there: {values}"),
+        (None, _) => not_empty(history, taken, &chain),
     };
     let mut operations: Vec<u32> = chain.iter().flat_map(|element| element.operations()).collect();
     operations.push(taken);

@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use super::checked::{Checked, impossible};
 use super::cover::{Cover, chain_of};
 use super::drains::{Drains, NOTHING};
-use super::element::{Element, Elements, Item, not_empty};
+use super::element::{Element, Elements, Item, in_turn, not_empty, out_of_turn};
 use crate::explain::words;
 use crate::history::{History, ModelKind, Time};
 
@@ -95,15 +95,14 @@ fn deadlines(history: &History, all: &Elements, kept: &[usize]) -> Result<usize,
         let mut operations: Vec<u32> =
             kept[..=place].iter().map(|&i| all.elements[i].put).chain(behind.operations()).collect();
         operations.extend(&all.loose[..place.min(all.loose.len())]);
-        let shown = words::short(history.value(behind.value));
-        let reason = match &kept[..=place] {
-            [one] => {
-                let one = words::short(history.value(all.elements[*one].value));
-                format!("{one} was acknowledged and never came out, but {shown}, which went in after it, did")
-            }
-            several => format!(
-                "{} elements went in before {shown} and had not come out when it did, with {place} takes of unknown outcome until then",
-                several.len()
+        let skipped: Vec<&Element> = kept[..=place].iter().map(|&i| &all.elements[i]).collect();
+        let taken = behind.taken.unwrap_or(behind.put);
+        let reason = match skipped[..] {
+            [one] => out_of_turn(history, taken, one, [one, behind]),
+            _ => format!(
+                "{}, but more elements were ahead of it than dequeues of unknown outcome can have removed: {}",
+                words::clause(history, taken),
+                in_turn(history, &skipped)
             ),
         };
         return Err(impossible(operations, reason));
@@ -116,25 +115,26 @@ fn never_empty(history: &History, all: &Elements, kept: &[usize], empty: u32) ->
     let window = (history.operations[empty as usize].invoked, history.operations[empty as usize].completed);
     let out: Vec<&Element> = all.elements.iter().filter(|element| element.taken.is_some()).collect();
     let every: Vec<&Element> = all.elements.iter().collect();
-    let chain =
-        chain_of(&out, window).or_else(|| if all.loose.is_empty() { chain_of(&every, window) } else { None });
+    let takes = all.loose.partition_point(|&take| history.operations[take as usize].invoked <= window.1);
+    let chain = chain_of(&out, window).or_else(|| if takes == 0 { chain_of(&every, window) } else { None });
     if let Some(chain) = chain {
         let mut operations: Vec<u32> = chain.iter().flat_map(|element| element.operations()).collect();
         operations.push(empty);
-        return impossible(operations, not_empty(history, &chain));
+        return impossible(operations, not_empty(history, empty, &chain));
     }
     // More elements than takes that may have taken them.
-    let takes = all.loose.partition_point(|&take| history.operations[take as usize].invoked <= window.1);
-    let inside = kept.iter().take_while(|&&i| all.elements[i].goes.1 < window.1);
-    let mut operations: Vec<u32> = inside.map(|&i| all.elements[i].put).collect();
-    let count = operations.len();
+    let inside = kept.iter().map(|&i| &all.elements[i]).take_while(|element| element.goes.1 < window.1);
+    let inside: Vec<&Element> = inside.collect();
+    let mut operations: Vec<u32> = inside.iter().map(|element| element.put).collect();
     operations.extend(&all.loose[..takes]);
     let near =
         |element: &&&Element| element.stay().is_some_and(|(from, to)| from < window.1 && window.0 < to);
     operations.extend(out.iter().filter(near).flat_map(|element| element.operations()));
     operations.push(empty);
     let reason = format!(
-        "nothing was found although {count} elements were there that never came out, with {takes} takes of unknown outcome until then"
+        "{}, but more elements were there than dequeues of unknown outcome can have removed: {}",
+        words::clause(history, empty),
+        in_turn(history, &inside)
     );
     impossible(operations, reason)
 }
@@ -153,13 +153,7 @@ fn overtaken(history: &History, all: &Elements) -> Option<Checked> {
             next += 1;
         }
         let Some(early) = last.filter(|early| late.comes.1 < early.comes.0) else { continue };
-        let shown = |element: &Element| words::short(history.value(element.value));
-        let (first, second) = (shown(early), shown(late));
-        let reason = if early.taken.is_none() {
-            format!("{first} was acknowledged and never came out, but {second}, which went in after it, did")
-        } else {
-            format!("{second} came out before {first}, which went in first")
-        };
+        let reason = out_of_turn(history, late.taken?, early, [early, late]);
         return Some(impossible(early.operations().chain(late.operations()).collect(), reason));
     }
     None

@@ -35,7 +35,7 @@ pub(super) fn judge(history: &History, all: &Elements) -> Checked {
                 None => chain_of(&staying, window).unwrap_or_default(),
             };
             let operations = chain.iter().flat_map(|element| element.operations()).chain([empty]);
-            return impossible(operations.collect(), not_empty(history, &chain));
+            return impossible(operations.collect(), not_empty(history, empty, &chain));
         }
         empties.push((moment, empty));
     }
@@ -297,13 +297,10 @@ fn out_of_turn<'a>(within: &[&'a Element]) -> Option<(&'a Element, &'a Element)>
 /// A stretch that stands on no element: two that came out of turn, or who was in first, who came out last, and what was there between.
 fn wrong_order(history: &History, within: &[&Element]) -> Checked {
     let name = |element: &Element| words::short(history.value(element.value));
-    if let Some((below, above)) = out_of_turn(within) {
-        let (one, other) = (name(below), name(above));
-        let reason = if above.taken.is_none() {
-            format!("{other} was acknowledged and never came out, but {one}, which lay under it, did")
-        } else {
-            format!("{one} came out before {other}, which was pushed on it")
-        };
+    if let Some((below, above)) = out_of_turn(within)
+        && let Some(taken) = below.taken
+    {
+        let reason = super::element::out_of_turn(history, taken, above, [below, above]);
         return impossible(below.operations().chain(above.operations()).collect(), reason);
     }
     let first = within.iter().copied().min_by_key(|element| element.goes.1);

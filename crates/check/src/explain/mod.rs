@@ -2,18 +2,22 @@
 //!
 //! - [`shrink`] reduces a history to the few operations that still violate a level; [`piece`] does so for
 //!   linearizability where only a search could decide it
+//! - `sentence`, with `register` and `set`, finds the operation that is not linearizable; `causal` does so for
+//!   weaker levels
 //! - [`words`] names operations; this file turns evidence into sentences
 
+mod causal;
 pub mod piece;
+mod register;
 pub(crate) mod sentence;
+mod set;
 pub mod shrink;
-mod units;
+pub(crate) mod units;
 pub mod words;
 
 use std::fmt::Write as _;
 
-use crate::history::{Call, Clock, History, ModelKind, NEVER, Operation};
-use crate::reads_from::read_value;
+use crate::history::{Call, History, ModelKind, NEVER, Operation};
 use crate::transactions::{self, is_transactional};
 use crate::verdict::{Edge, Evidence, Finding, Level, Report, Verdict, Why};
 
@@ -92,147 +96,40 @@ pub fn in_brief(history: &History, report: &Report) -> String {
 /// assert_eq!(explain::headline(&history, level, &evidence), "process 2 read x=0 after its own write of x=1");
 /// ```
 pub fn headline(history: &History, level: Level, evidence: &Evidence) -> String {
+    let names_process = |sentence: &str| {
+        let mut cited = evidence.operations.iter().map(|&i| &history.operations[i as usize]);
+        evidence.operations.is_empty()
+            || cited.any(|operation| sentence.contains(&words::who(history, operation)))
+    };
     // Judged object by object, or by transactions, the evidence comes with a sentence made for it.
-    let of_final_reads =
-        level == Level::Eventual && matches!(history.model, ModelKind::Set | ModelKind::Counter);
-    if is_transactional(history.model) || of_final_reads {
-        return evidence.reason.clone();
+    let by_object = (level == Level::Linearizable && crate::linearizable::is_local(history.model))
+        || (level == Level::Eventual && matches!(history.model, ModelKind::Set | ModelKind::Counter));
+    let has_sentence = is_transactional(history.model)
+        || transactions::Anomaly::of(&evidence.reason).is_some()
+        || (by_object && (history.model != ModelKind::Register || names_process(&evidence.reason)));
+    let sentence = if has_sentence { None } else { from_steps(history, level, evidence) };
+    match sentence {
+        Some(sentence) => sentence,
+        None if evidence.reason.is_empty() => sentence::no_order(history, &evidence.operations),
+        None if names_process(&evidence.reason) => evidence.reason.clone(),
+        None => format!("{} ({})", evidence.reason, words::listed(history, &evidence.operations)),
     }
-    if level == Level::Linearizable
-        && crate::linearizable::is_local(history.model)
-        && !evidence.reason.is_empty()
-    {
-        let container = matches!(
-            history.model,
-            ModelKind::Queue | ModelKind::Bag | ModelKind::Stack | ModelKind::PriorityQueue
-        );
-        let key = evidence.key.filter(|_| container).and_then(|key| words::named(history, key));
-        return key.map_or_else(|| evidence.reason.clone(), |key| format!("{key}: {}", evidence.reason));
-    }
-    if let Some(words) = missed_write(history, level, evidence) {
-        return words;
-    }
-    if level == Level::MonotonicReads
-        && let Some(words) = read_again(history, evidence)
-    {
-        return words;
-    }
+}
+
+/// A sentence for evidence whose reason only names a pattern.
+fn from_steps(history: &History, level: Level, evidence: &Evidence) -> Option<String> {
     let op = |i: u32| &history.operations[i as usize];
-    if level == Level::Eventual
-        && let [one, other] = evidence.operations[..]
-    {
-        let last = |op: &Operation| format!("{} last {}", words::who(history, op), words::did(history, op));
-        return format!("when all writes had completed, {} and {}", last(op(one)), last(op(other)));
-    }
-    if let Some(words) = against_time(history, evidence) {
-        return words;
-    }
-    if let Some(words) = two_orders(history, evidence) {
-        return words;
-    }
-    match evidence.operations[..] {
-        [only] => {
-            let value = read_value(op(only));
-            let nowhere = value.and_then(|value| sentence::out_of_nowhere(history, only, value));
-            nowhere.map_or_else(|| evidence.reason.clone(), |told| told.sentence)
+    match (level, &evidence.operations[..]) {
+        (Level::Eventual, [one, other]) => {
+            let last =
+                |op: &Operation| format!("{} last {}", words::who(history, op), words::did(history, op));
+            Some(format!("when all writes had completed, {} and {}", last(op(*one)), last(op(*other))))
         }
-        _ => evidence.reason.clone(),
-    }
-}
-
-/// A read that returned something although a write of the same key came before it, as the circle says.
-fn missed_write(history: &History, level: Level, evidence: &Evidence) -> Option<String> {
-    let op = |i: u32| history.operations.get(i as usize);
-    // The edge that closes the circle: the read did not see the write, so it would have to come first.
-    let missed = evidence.cycle.iter().find_map(|edge| {
-        let (read, write) = (op(edge.before)?, op(edge.after)?);
-        let overwrites = edge.why == Why::Overwrites && read.key == write.key;
-        (overwrites && read_value(read).is_some() && write.value_written().is_some())
-            .then_some((edge, read, write))
-    });
-    let (edge, read, write) = missed?;
-    let direct = |why: Why| {
-        evidence
-            .cycle
-            .iter()
-            .any(|other| other.why == why && other.before == edge.after && other.after == edge.before)
-    };
-    let reads = format!("{} {}", words::who(history, read), words::did(history, read));
-    // Only linearizability may lean on the clock.
-    let in_time = level == Level::Linearizable && history.clock == Clock::Shared && write.precedes(read);
-    let own = write.process == read.process;
-    Some(if own && (in_time || direct(Why::Session) || edge.after < edge.before) {
-        format!("{reads} after its own {}", bare(history, write))
-    } else if in_time || direct(Why::RealTime) {
-        format!("{reads} after {} had completed", words::the(history, write))
-    } else {
-        format!("{reads} although {} must come before that", words::the(history, write))
-    })
-}
-
-/// Writes that the reads put in two orders.
-fn two_orders(history: &History, evidence: &Evidence) -> Option<String> {
-    // That something comes before itself says nothing.
-    let says = |edge: &&Edge| {
-        let text =
-            |i: u32| history.operations.get(i as usize).map(|operation| words::the(history, operation));
-        edge.why == Why::WriteOrder && text(edge.before) != text(edge.after)
-    };
-    let orders = evidence.cycle.iter().filter(says);
-    let ends: Option<Vec<(&Operation, &Operation)>> = orders
-        .take(2)
-        .map(|edge| {
-            Some((
-                history.operations.get(edge.before as usize)?,
-                history.operations.get(edge.after as usize)?,
-            ))
-        })
-        .collect();
-    let written = |operation: &Operation| {
-        let value = words::short(history.value(operation.value_written()?));
-        Some(words::of_key(history, operation.key, &value))
-    };
-    match ends?[..] {
-        [] => None,
-        [(one, other)] => {
-            let (one, other) = (words::the(history, one), words::the(history, other));
-            Some(format!("what was read puts {one} before {other}, but that came first"))
+        (_, cited) if history.model == ModelKind::Register => {
+            Some(causal::describe(history, cited).unwrap_or_else(|| sentence::no_order(history, cited)))
         }
-        [(one, other), (again, first), ..] => {
-            if (again, first) == (other, one)
-                && let (Some(one), Some(other)) = (written(one), written(other))
-            {
-                return Some(format!("some reads have {one} before {other}, others {other} before {one}"));
-            }
-            let order = |before, after| {
-                format!("{} before {}", words::the(history, before), words::the(history, after))
-            };
-            Some(format!("what was read puts {}, and {}", order(one, other), order(again, first)))
-        }
+        _ => against_time(history, evidence),
     }
-}
-
-/// A process that read a value, then another one, and then the first again.
-fn read_again(history: &History, evidence: &Evidence) -> Option<String> {
-    let mut reads = evidence.operations.iter().map(|&i| &history.operations[i as usize]);
-    let reads: Vec<&Operation> =
-        reads.by_ref().filter(|operation| operation.value_read().is_some()).collect();
-    let again = reads.iter().enumerate().rev().find_map(|(place, last)| {
-        let before =
-            reads[..place].iter().filter(|read| (read.process, read.key) == (last.process, last.key));
-        let before: Vec<&&Operation> = before.collect();
-        let between = before.iter().rposition(|read| read.value_read() != last.value_read())?;
-        let first = before[..between].iter().any(|read| read.value_read() == last.value_read());
-        first.then_some((last, before[between]))
-    });
-    let (last, between) = again?;
-    let other = words::short(history.value(between.value_read()?));
-    Some(format!(
-        "{} {} again after {}",
-        words::who(history, last),
-        words::did(history, last),
-        words::of_key(history, last.key, &other)
-    ))
 }
 
 /// The steps of a contradiction so that what was known comes before what was read in spite of it.
@@ -260,17 +157,10 @@ fn against_time(history: &History, evidence: &Evidence) -> Option<String> {
     Some(format!("{did} after {} had completed", words::the(history, early)))
 }
 
-/// The operation as a thing without its owner: "write of x=2".
-fn bare(history: &History, operation: &Operation) -> String {
-    let owned = words::the(history, operation);
-    let owner = format!("{}'s ", words::who(history, operation));
-    owned.strip_prefix(&owner).unwrap_or(&owned).to_string()
-}
-
 fn violated(history: &History, level: Level, evidence: &Evidence) -> String {
-    let mut out = format!("Not {}: {}.\n", level.title_in(history.model), headline(history, level, evidence));
-    let sentence = headline(history, level, evidence).contains(&evidence.reason);
-    if !evidence.reason.is_empty() && !sentence {
+    let sentence = headline(history, level, evidence);
+    let mut out = format!("Not {}: {sentence}.\n", level.title_in(history.model));
+    if !sentence.contains(&evidence.reason) {
         _ = writeln!(out, "  ({})", evidence.reason);
     }
     let count = evidence.operations.len();

@@ -11,7 +11,7 @@
 use hashbrown::{HashMap, HashSet};
 
 use crate::budget::Budget;
-use crate::history::{Call, History, ModelKind, Operation, Outcome, Reply, Time, Value};
+use crate::history::{Call, History, ModelKind, NEVER, Operation, Outcome, Reply, Time, Value};
 use crate::linearizable;
 use crate::verdict::{Evidence, Level, Verdict};
 
@@ -46,21 +46,11 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
         None => (0..history.operations.len() as u32).collect(),
     };
     // Mostly it is a read of something that had been replaced, which needs no trial.
-    let stale = || {
-        let stuck = sentence::of_some(history, &evidence.operations, &part);
-        stuck.or_else(|| (part.len() <= PAIRS_MAX).then(|| sentence::of_register(history, &part)).flatten())
-    };
     if history.model == ModelKind::Register
-        && let Some(told) = stale()
+        && part.len() <= PAIRS_MAX
+        && let Some(described) = sentence::describe(history, &part, &part)
     {
-        let (operations, cycle) = (told.operations, told.cycle);
-        return Some(Evidence {
-            operations,
-            cycle,
-            reason: told.sentence,
-            sufficient: true,
-            ..evidence.clone()
-        });
+        return Some(described);
     }
     let budget = Budget { steps_max: STEPS_MAX, ..Budget::default() };
     let mut violates = |history: &History| linearizable::check(history, &budget).0.decided() == Some(false);
@@ -70,26 +60,41 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
     let whole = history.restricted(&part);
     let piece = smallest(&whole, end.unwrap_or(Time::MAX), &mut violates)
         .or_else(|| smallest_of_units(&whole, &mut violates))?;
-    // What is left may be simple enough for an algorithm that can say more.
-    let again = linearizable::check(&whole.restricted(&piece), &budget).0;
-    let back = |i: &u32| part[*i as usize];
-    let mut operations: Vec<u32> = piece.iter().map(back).collect();
-    let mut reason = evidence.reason.clone();
-    if let Verdict::Violated(found) = again {
-        reason = found.reason;
-        if found.sufficient {
-            operations = found.operations.iter().map(|&i| part[piece[i as usize] as usize]).collect();
-        }
+    let operations: Vec<u32> = piece.iter().map(|&i| part[i as usize]).collect();
+    if let Some(described) = sentence::describe(history, &operations, &part) {
+        return Some(described);
     }
-    let mut cycle = Vec::new();
-    if history.model == ModelKind::Register {
-        if let Some(told) = sentence::of_register(history, &operations) {
-            (reason, cycle) = (told.sentence, told.cycle);
-        } else if let Some(sentence) = sentence::nothing_left(history, &operations) {
-            reason = sentence;
+    // What is left may be simple enough for an algorithm that can say more. But what that says of the writes of
+    // a register's piece need not be true of all its writes.
+    let alone = history.restricted(&operations);
+    let (operations, reason) = match linearizable::check(&alone, &budget).0 {
+        Verdict::Violated(found) if found.sufficient && history.model != ModelKind::Register => {
+            (found.operations.iter().map(|&i| operations[i as usize]).collect(), found.reason)
         }
-    }
-    Some(Evidence { operations, cycle, reason, sufficient: true, ..evidence.clone() })
+        _ => {
+            let accused = operations[first_impossible(&alone, &mut violates)? as usize];
+            (operations, sentence::first_impossible(history, accused))
+        }
+    };
+    Some(Evidence { operations, cycle: Vec::new(), reason, sufficient: true, ..evidence.clone() })
+}
+
+/// The operation whose reply is the first that makes a violating history impossible.
+fn first_impossible(history: &History, violates: &mut dyn FnMut(&History) -> bool) -> Option<u32> {
+    let of = |i: u32| &history.operations[i as usize];
+    let mut replies: Vec<u32> = (0..history.operations.len() as u32).filter(|&i| of(i).is_ok()).collect();
+    replies.sort_by_key(|&i| of(i).completed);
+    let counts: Vec<usize> = (1..replies.len()).collect();
+    let possible = counts.partition_point(|&count| {
+        let mut until = history.clone();
+        for &i in &replies[count..] {
+            let unanswered = &mut until.operations[i as usize];
+            (unanswered.outcome, unanswered.completed) = (Outcome::Unknown, NEVER);
+        }
+        until.operations.retain(|operation| operation.invoked <= of(replies[count - 1]).completed);
+        !violates(&until)
+    });
+    replies.get(possible).copied()
 }
 
 /// The same as [`smallest`] for containers, sets, counters and banks.

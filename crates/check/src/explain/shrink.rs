@@ -15,6 +15,9 @@ use crate::verdict::{Edge, Evidence};
 /// How many operations all the trial checks together may look at.
 const WORK_MAX: usize = 40_000_000;
 
+/// In a counter-example with more operations, those of unknown outcome get no reader that proves them.
+const WITNESSED_MAX: usize = 100;
+
 /// A counter-example with more operations than this is worth a second attempt from another start.
 pub const READABLE_MAX: usize = 10;
 
@@ -114,6 +117,26 @@ fn window(reads_from: &ReadsFrom, all: Vec<Op>, trial: &mut dyn FnMut(&[Op]) -> 
     sorted(&order[bad..end])
 }
 
+/// Adds a reader of each operation of unknown outcome, without which it need not have happened.
+fn with_witnesses(reads_from: &ReadsFrom, history: &History, mut kept: Vec<Op>) -> Vec<Op> {
+    let is_unknown = |op: Op| history.operations[reads_from.origin(op) as usize].is_unknown();
+    let mut pending: Vec<Op> = kept.iter().copied().filter(|&op| is_unknown(op)).collect();
+    if kept.len() > WITNESSED_MAX {
+        return kept;
+    }
+    while let Some(write) = pending.pop() {
+        let reads = |&op: &Op| reads_from.source_write(op) == Some(write);
+        if !kept.iter().any(reads)
+            && let Some(witness) = reads_from.ops().filter(reads).min_by_key(|&op| is_unknown(op))
+        {
+            kept.push(witness);
+            pending.extend(is_unknown(witness).then_some(witness));
+        }
+    }
+    kept.sort_unstable();
+    kept
+}
+
 /// Evidence for a pattern: the smallest piece, and the pattern as it shows in that piece.
 pub(crate) fn evidence(
     reads_from: &ReadsFrom,
@@ -122,6 +145,7 @@ pub(crate) fn evidence(
     find: &mut dyn FnMut(&ReadsFrom) -> Option<BadPattern>,
 ) -> Evidence {
     let kept = smallest(reads_from, &found.operations, &mut |part| find(part).is_some());
+    let kept = with_witnesses(reads_from, history, kept);
     let part = reads_from.restricted(&kept);
     let (part, found, sufficient) = match find(&part) {
         Some(found) => (part, found, true),

@@ -72,7 +72,7 @@ impl Units {
 }
 
 /// Tries to do without parts of a list, from halves down to single elements; `spare` takes a part out, or says that it cannot.
-pub(super) fn thin<T>(mut list: Vec<T>, mut spare: impl FnMut(&mut Vec<T>, Range<usize>) -> bool) -> Vec<T> {
+pub(crate) fn thin<T>(mut list: Vec<T>, mut spare: impl FnMut(&mut Vec<T>, Range<usize>) -> bool) -> Vec<T> {
     let mut chunk = list.len().div_ceil(2).max(1);
     loop {
         let mut at = 0;

@@ -7,9 +7,39 @@ use crate::history::{
 /// How many characters of a value are spelt out.
 const VALUE_CHARACTERS_MAX: usize = 40;
 
+/// How many operations one sentence lists.
+const LISTED_MAX: usize = 6;
+
 /// Who did an operation: "process 4".
 pub fn who(history: &History, operation: &Operation) -> String {
     format!("process {}", history.process(operation.process))
+}
+
+/// The process and what it did: "process 4 read x=1".
+pub(crate) fn clause(history: &History, position: u32) -> String {
+    let operation = &history.operations[position as usize];
+    format!("{} {}", who(history, operation), did(history, operation))
+}
+
+/// Several operations: "process 0 wrote 1, process 1 read 1 and process 2 read nil".
+pub(crate) fn listed(history: &History, positions: &[u32]) -> String {
+    let mut clauses: Vec<String> = positions.iter().take(LISTED_MAX).map(|&i| clause(history, i)).collect();
+    if positions.len() > LISTED_MAX {
+        clauses.push(format!("{} more", positions.len() - LISTED_MAX));
+    }
+    match &clauses[..] {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => clauses.concat(),
+    }
+}
+
+/// The verbs for putting an element into a container and for taking one out, in the past tense.
+pub(crate) fn container_verbs(history: &History) -> (&'static str, &'static str) {
+    match history.model {
+        ModelKind::Stack => ("pushed", "popped"),
+        ModelKind::PriorityQueue => ("inserted", "removed"),
+        _ => ("enqueued", "dequeued"),
+    }
 }
 
 /// What was done, for a sentence with a subject: "read x=1", "wrote x=2", "replaced x=1 by 2".
@@ -25,10 +55,11 @@ pub fn did(history: &History, operation: &Operation) -> String {
     let value = |value: &Value| short(history.value(*value));
     let is = |value: String| of_key(history, operation.key, &value);
     let key = |mark: &str| named(history, operation.key).map_or(String::new(), |key| format!(" {mark}{key}"));
-    let [put, puts, take, takes] = match history.model {
-        ModelKind::Stack => ["pushed", "on ", "popped", "from "],
-        ModelKind::PriorityQueue => ["inserted", "into ", "took out", "of "],
-        _ => ["enqueued", "in ", "dequeued", "from "],
+    let (put, take) = container_verbs(history);
+    let puts = match history.model {
+        ModelKind::Stack => "on ",
+        ModelKind::PriorityQueue => "into ",
+        _ => "in ",
     };
     let what = match (&operation.call, operation.reply()) {
         (Call::Read, Some(Reply::Values(read))) if history.model == ModelKind::Versioned => match read[..] {
@@ -54,7 +85,7 @@ pub fn did(history: &History, operation: &Operation) -> String {
         (Call::Increment(by), _) => format!("incremented{} by {by}", key("")),
         (Call::Enqueue(new), _) => format!("{put} {}{}", value(new), key(puts)),
         (Call::Dequeue, Some(Reply::Value(Value::NIL))) => format!("found nothing{}", key("in ")),
-        (Call::Dequeue, Some(reply)) => format!("{take} {}{}", answer(history, reply), key(takes)),
+        (Call::Dequeue, Some(reply)) => format!("{take} {}{}", answer(history, reply), key("from ")),
         (Call::Dequeue, None) => format!("called to take an element{}", key("from ")),
         (Call::Acquire, Some(Reply::Flag(false))) => format!("found{} taken", key("")),
         (Call::Acquire, Some(reply @ Reply::Number(_))) => {
@@ -87,7 +118,41 @@ pub fn did(history: &History, operation: &Operation) -> String {
 pub(crate) fn named(history: &History, key: Key) -> Option<String> {
     let name = history.key(key);
     let only = history.keys.len() == 1 && matches!(name, Datum::Text(text) if &**text == "register");
-    (!only).then(|| short(name))
+    (!only).then(|| self::key(history, key))
+}
+
+/// A key as sentences show it. Text is quoted only if it could be mistaken for something else, such as `"3"`.
+pub fn key(history: &History, key: Key) -> String {
+    match history.key(key) {
+        Datum::Text(text) if is_plain_name(text) => clip(text),
+        other => short(other),
+    }
+}
+
+fn is_plain_name(text: &str) -> bool {
+    !matches!(text, "" | "nil" | "true" | "false")
+        && text.parse::<i64>().is_err()
+        && !text.contains(|letter: char| letter.is_whitespace() || letter.is_control())
+}
+
+/// A value as sentences show it: strings are quoted, and long values are shortened.
+///
+/// ```
+/// use synod_check::{builder::Builder, explain::words, history::{Datum, ModelKind}};
+///
+/// let mut builder = Builder::new("values", "none", ModelKind::Set);
+/// let (number, text) = (builder.value(Datum::Int(3)), builder.value(Datum::text("3")));
+/// let history = builder.finish();
+/// assert_eq!(words::value(&history, number), "3");
+/// assert_eq!(words::value(&history, text), "\"3\"");
+/// ```
+pub fn value(history: &History, value: Value) -> String {
+    short(history.value(value))
+}
+
+/// A key with a value: "x=1", or "1" if there is only one object.
+pub(crate) fn assignment(history: &History, key: Key, value: Value) -> String {
+    of_key(history, key, &self::value(history, value))
 }
 
 /// A value of a key: "x=1", or "1" where there is but one object.
@@ -114,6 +179,7 @@ pub fn the(history: &History, operation: &Operation) -> String {
         }
         (Call::Append(new), _) => format!("{whose} append of {}", is(value(new))),
         (Call::Add(new), _) => format!("{whose} addition of {}", is(value(new))),
+        (Call::Remove(old), _) => format!("{whose} removal of {}", is(value(old))),
         _ => format!("{whose} operation ({})", did(history, operation)),
     }
 }
@@ -147,15 +213,14 @@ fn answer(history: &History, reply: &Reply) -> String {
 
 fn accesses_of(history: &History, accesses: &[Access]) -> String {
     let one = |access: &Access| {
-        let key = history.key(access.key);
+        let key = key(history, access.key);
         match &access.kind {
             AccessKind::Read(None) | AccessKind::ReadList(None) => format!("read {key}"),
             AccessKind::Read(Some(value)) => format!("read {key}={}", short(history.value(*value))),
             AccessKind::Write(value) => format!("write {key}={}", short(history.value(*value))),
             AccessKind::Append(value) => format!("append {} to {key}", short(history.value(*value))),
             AccessKind::ReadList(Some(values)) => {
-                let values: Vec<String> =
-                    values.iter().map(|value| history.value(*value).to_string()).collect();
+                let values: Vec<String> = values.iter().map(|value| quoted(history.value(*value))).collect();
                 format!("read {key}=[{}]", clip(&values.join(" ")))
             }
         }
@@ -199,9 +264,31 @@ fn spell_etcd(history: &History, request: &crate::etcd::Request, reply: Option<&
     }
 }
 
-/// A value, shortened if it is long.
+/// A value in full, with strings quoted.
+pub(crate) fn quoted(datum: &Datum) -> String {
+    match datum {
+        Datum::Text(text) if is_string(text) => format!("{text:?}"),
+        other => other.to_string(),
+    }
+}
+
+/// The same, shortened if it is long.
 pub(crate) fn short(datum: &Datum) -> String {
-    clip(&datum.to_string())
+    match datum {
+        Datum::Text(text) if is_string(text) => format!("{:?}", clip(text)),
+        other => clip(&other.to_string()),
+    }
+}
+
+/// Whether a text is a string. Collections, and numbers that are not 64-bit integers, are stored as text too.
+fn is_string(text: &str) -> bool {
+    let collection = [("[", ']'), ("{", '}'), ("#{", '}')]
+        .iter()
+        .any(|(open, close)| text.starts_with(open) && text.ends_with(*close));
+    let number = text.ends_with(|last: char| last.is_ascii_digit())
+        && text.parse::<f64>().is_ok()
+        && text.parse::<i64>().is_err();
+    !(collection || number) || text.contains(char::is_control)
 }
 
 /// Several things, one after another: "3, then 4, then 5".

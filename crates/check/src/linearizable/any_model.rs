@@ -2,7 +2,7 @@
 
 use super::search::{Entry, Search, search};
 use crate::budget::Budget;
-use crate::explain::words;
+use crate::explain::{sentence, words};
 use crate::history::{Call, Datum, History, Key, ModelKind, Outcome, Reply, is_local};
 use crate::model::store::{Names, Origin, StoreModel};
 use crate::model::{
@@ -62,12 +62,14 @@ where
     match search(model, &entries, budget) {
         Search::Linearization(order) => Verdict::Holds(Witness { order: back(order) }),
         Search::None { stuck, open, longest: _ } => {
-            let stuck = &history.operations[kept[stuck as usize] as usize];
-            let reason = format!(
-                "{} {}, which no order of the operations allows",
-                words::who(history, stuck),
-                words::did(history, stuck)
-            );
+            let stuck = kept[stuck as usize];
+            // With look-ahead, the search can stop at a correct operation because of a later read.
+            let reason = if matches!(history.model, ModelKind::Register | ModelKind::KeyValue) {
+                let stuck = words::the(history, &history.operations[stuck as usize]);
+                format!("no order of the operations explains all replies; the search stopped at {stuck}")
+            } else {
+                sentence::first_impossible(history, stuck)
+            };
             Verdict::Violated(Evidence {
                 operations: back(open),
                 reason,

@@ -40,8 +40,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
         let mut new = 0;
         for value in members {
             let Some((_, first)) = added.get_mut(value) else {
-                let reason = format!("{} was read, but nobody added it", history.value(*value));
-                return Placement::Impossible(Impossible { operations: vec![read], reason });
+                return Placement::Impossible(Impossible::among(vec![read]));
             };
             if first.is_none() {
                 *first = Some(fresh);
@@ -53,10 +52,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
         }
         shown += new;
         if shown != members.len() {
-            let operations = last.into_iter().chain([read]).collect();
-            let reason =
-                "two reads each show an element that the other does not, or one shows it twice".to_string();
-            return Placement::Impossible(Impossible { operations, reason });
+            return Placement::Impossible(Impossible::among(last.into_iter().chain([read]).collect()));
         }
         last = Some(read);
         placed.push(Member { operation: read, block: 0, position: 2 * rank + 1 });

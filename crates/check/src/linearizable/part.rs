@@ -8,8 +8,8 @@ use super::dependencies::Ordered;
 use super::{append, blocks, dependencies, elements, growing, revisions, sets, unique, versions};
 use crate::budget::Budget;
 use crate::containers::{self, Checked};
-use crate::explain::{sentence, words};
-use crate::history::{Call, History, ModelKind, Reply};
+use crate::explain::sentence;
+use crate::history::{Call, History, ModelKind, Reply, Value};
 use crate::verdict::{Edge, Evidence, Verdict, Why, Witness};
 
 /// An algorithm, and why it was not a cheaper one.
@@ -91,55 +91,54 @@ pub fn check_part(history: &History, part: &[u32], budget: &Budget<'_>) -> (Verd
         ),
         Placement::Declined(why) => {
             let algorithm = Algorithm { name: "wing-gong-lowe", because: Some(why) };
-            (search_part(history, part, budget), algorithm)
-        }
-    }
-}
-
-/// Adds the writers of what the named operations read, without which they would not be understood.
-fn add_writers(history: &History, part: &[u32], operations: &mut Vec<u32>) {
-    if history.model == ModelKind::Register {
-        let mut wanted: Vec<_> = operations
-            .iter()
-            .filter_map(|&i| match &history.operations[i as usize].call {
-                Call::Cas { expected, .. } => Some(*expected),
-                _ => history.operations[i as usize].value_read(),
-            })
-            .collect();
-        for &i in part {
-            if wanted.is_empty() {
-                break;
-            }
-            if let Some(value) = history.operations[i as usize].value_written()
-                && let Some(at) = wanted.iter().position(|&wanted| wanted == value)
+            let mut verdict = search_part(history, part, budget);
+            if let Verdict::Violated(evidence) = &mut verdict
+                && let Some(described) = sentence::describe(history, &evidence.operations, part)
             {
-                wanted.swap_remove(at);
-                operations.push(i);
+                *evidence = described;
             }
+            (verdict, algorithm)
         }
     }
-    operations.sort_unstable();
-    operations.dedup();
 }
 
 /// With so many operations it is tried whether they show the contradiction by themselves.
 const SHOWN_ALONE_MAX: usize = 24;
 
-/// Converts contradicting operations to evidence, with a sentence if they are about a register.
-fn told(history: &History, part: &[u32], mut operations: Vec<u32>, reason: String) -> Evidence {
-    add_writers(history, part, &mut operations);
-    let key = key_of(history, part);
-    if history.model == ModelKind::Register
-        && let Some(told) = sentence::of_register(history, &operations)
-    {
-        let (operations, cycle) = (told.operations, told.cycle);
-        return Evidence { operations, cycle, reason: told.sentence, key, sufficient: true };
+/// Adds the writers of what the operations of a register saw. Returns whether that added any.
+fn add_writers(history: &History, part: &[u32], operations: &mut Vec<u32>) -> bool {
+    let of = |i: u32| &history.operations[i as usize];
+    let seen = operations.iter().filter_map(|&i| match &of(i).call {
+        Call::Cas { expected, .. } => Some(*expected),
+        _ => of(i).value_read(),
+    });
+    let (seen, before): (Vec<Value>, usize) = (seen.collect(), operations.len());
+    operations
+        .extend(part.iter().filter(|&&i| of(i).value_written().is_some_and(|value| seen.contains(&value))));
+    operations.sort_unstable();
+    operations.dedup();
+    operations.len() > before
+}
+
+/// Converts contradicting operations to evidence. For registers and sets the sentence is made here.
+fn told(history: &History, part: &[u32], mut operations: Vec<u32>, mut reason: String) -> Evidence {
+    operations.sort_unstable();
+    operations.dedup();
+    if let Some(described) = sentence::describe(history, &operations, part) {
+        return described;
     }
-    let sufficient = operations.len() <= SHOWN_ALONE_MAX && {
+    if history.model == ModelKind::Register {
+        while operations.len() <= SHOWN_ALONE_MAX && add_writers(history, part, &mut operations) {}
+    }
+    if reason.is_empty() || matches!(history.model, ModelKind::Register | ModelKind::Set) {
+        reason = sentence::no_order(history, &operations);
+    }
+    // A read of a set is impossible without the additions of all its members, which would prove nothing.
+    let sufficient = history.model != ModelKind::Set && operations.len() <= SHOWN_ALONE_MAX && {
         let budget = Budget { steps_max: 100_000, ..Budget::default() };
         search_part(history, &operations, &budget).decided() == Some(false)
     };
-    Evidence { operations, reason, key, sufficient, cycle: Vec::new() }
+    Evidence { operations, reason, key: key_of(history, part), sufficient, cycle: Vec::new() }
 }
 
 /// A read of a set that shows the element of one add and not that of the other.
@@ -158,7 +157,7 @@ fn explain(history: &History, part: &[u32], conflict: &Conflict) -> Evidence {
     let (operations, cycle, reason) = match *conflict {
         // A read with only one of two added elements shows how they are related.
         Conflict::Within { earlier, later } if let Some(read) = shows_one(history, part, earlier, later) => {
-            (vec![earlier, later, read], Vec::new(), sentence::of_order(history, read, later))
+            (vec![earlier, later, read], Vec::new(), String::new())
         }
         Conflict::Within { earlier, later } => (
             vec![earlier, later],
@@ -178,21 +177,14 @@ fn explain(history: &History, part: &[u32], conflict: &Conflict) -> Evidence {
                 edge(last, first, Why::WriteOrder),
             ];
             cycle.retain(|edge| edge.before != edge.after);
-            let operation = |i: u32| {
-                let operation = &history.operations[i as usize];
-                format!("{} {}", words::who(history, operation), words::did(history, operation))
-            };
-            (
-                vec![first, last, other_first, other_last],
-                cycle,
-                format!(
-                    "{} and {} although each had been replaced by the other",
-                    operation(last),
-                    operation(other_last)
-                ),
-            )
+            (vec![first, last, other_first, other_last], cycle, String::new())
         }
     };
     let evidence = told(history, part, operations, reason);
-    if evidence.cycle.is_empty() { Evidence { cycle, ..evidence } } else { evidence }
+    let cited = |edge: &Edge| [edge.before, edge.after].iter().all(|i| evidence.operations.contains(i));
+    if evidence.cycle.is_empty() && cycle.iter().all(cited) {
+        Evidence { cycle, ..evidence }
+    } else {
+        evidence
+    }
 }

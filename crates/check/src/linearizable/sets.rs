@@ -12,7 +12,6 @@
 use hashbrown::HashMap;
 
 use crate::containers::{Checked, Cover, Impossible};
-use crate::explain::{sentence, words};
 use crate::history::{Call, History, NEVER, Operation, Outcome, Reply, Time, Value};
 
 /// An element's operations, and the first and last read with it.
@@ -47,17 +46,11 @@ pub(super) fn judge(history: &History, part: &[u32]) -> Checked {
     let (reads, sure) = reads(history, part, &lives);
     for (place, &read) in reads.iter().enumerate() {
         for value in members(of(read)) {
-            let Some(life) = lives.get_mut(value) else {
-                let shown = words::short(history.value(*value));
-                return wrong(
-                    vec![read],
-                    format!("{} with {shown}, which was never added", did(history, read)),
-                );
-            };
+            let Some(life) = lives.get_mut(value) else { return wrong(vec![read]) };
             if life.shown == 0 {
                 life.first = place as u32;
             } else if life.last == place as u32 {
-                return wrong(vec![read], format!("{} with the same element twice", did(history, read)));
+                return wrong(vec![read]);
             }
             life.last = place as u32;
             life.shown += 1;
@@ -73,18 +66,12 @@ pub(super) fn judge(history: &History, part: &[u32]) -> Checked {
     match order(history, &reads, &lives, &idle) {
         Ok(order) => Checked::Order(order),
         Err(_) if !sure => Checked::Declined("reads at the same time show different members"),
-        Err((operations, reason)) => wrong(operations, reason),
+        Err(operations) => wrong(operations),
     }
 }
 
-fn wrong(mut operations: Vec<u32>, reason: String) -> Checked {
-    operations.sort_unstable();
-    operations.dedup();
-    Checked::Impossible(Impossible { operations, reason })
-}
-
-fn did(history: &History, i: u32) -> String {
-    sentence::did(history, &history.operations[i as usize])
+fn wrong(operations: Vec<u32>) -> Checked {
+    Checked::Impossible(Impossible::among(operations))
 }
 
 fn members(operation: &Operation) -> &[Value] {
@@ -134,8 +121,7 @@ fn lives(history: &History, part: &[u32]) -> Result<(Lives, Idle), Checked> {
         let life = lives.get_mut(value).filter(|life| !of(i).precedes(of(life.added)));
         let Some(life) = life else {
             if told {
-                let reason = format!("{}, which had never been added", did(history, i));
-                return Err(wrong(vec![i], reason));
+                return Err(wrong(vec![i]));
             }
             idle.extend(of(i).is_ok().then_some(i));
             continue;
@@ -201,8 +187,8 @@ fn before(history: &History, lives: &Lives, one: u32, other: u32) -> Option<bool
     first.or_else(|| second().map(|with_first| !with_first)).or((in_one == in_other).then_some(true))
 }
 
-/// What keeps a read from being placed.
-type Conflict = (Vec<u32>, String);
+/// The operations that keep a read from being placed.
+type Conflict = Vec<u32>;
 
 /// An order of all operations with the reads as given.
 fn order(history: &History, reads: &[u32], lives: &Lives, idle: &[u32]) -> Result<Vec<u32>, Conflict> {
@@ -226,10 +212,7 @@ fn order(history: &History, reads: &[u32], lives: &Lives, idle: &[u32]) -> Resul
         if life.shown as usize != last - first + 1 {
             let missing = (first..last).find(|&place| !members(of(reads[place])).contains(&value_of(added)));
             let missing = reads[missing.unwrap_or(first)];
-            let shown = words::short(history.value(value_of(added)));
-            let reason =
-                format!("{} without {shown}, which was there before and after", did(history, missing));
-            return Err((vec![life.added, reads[first], missing, reads[last]], reason));
+            return Err(vec![life.added, reads[first], missing, reads[last]]);
         }
         after[first] = after[first].max((added.invoked, life.added));
         if first > 0 {
@@ -242,14 +225,7 @@ fn order(history: &History, reads: &[u32], lives: &Lives, idle: &[u32]) -> Resul
                     after[last + 1] = after[last + 1].max((of(removed).invoked, removed));
                 }
             }
-            None if last + 1 < count => {
-                let (lost, shown) = (reads[last + 1], words::short(history.value(value_of(added))));
-                let reason = format!(
-                    "{} without {shown}, which had been read before and never removed",
-                    did(history, lost)
-                );
-                return Err((vec![life.added, reads[last], lost], reason));
-            }
+            None if last + 1 < count => return Err(vec![life.added, reads[last], reads[last + 1]]),
             None => {}
         }
     }
@@ -263,13 +239,13 @@ fn order(history: &History, reads: &[u32], lives: &Lives, idle: &[u32]) -> Resul
         }
         let moment = cover.free_from(reached.0);
         if moment > until[place].0 {
-            let (mut operations, reason) = conflict(history, reads[place], reached, until[place], &hidden);
+            let mut operations = conflict(history, reads[place], reached, until[place], &hidden);
             operations.push(from);
             // An element is told by both its operations.
             let named: Vec<Value> = operations.iter().map(|&i| value_of(of(i))).collect();
             let lives = named.iter().filter_map(|value| lives.get(value));
             operations.extend(lives.flat_map(|life| [Some(life.added), life.removed].into_iter().flatten()));
-            return Err((operations, reason));
+            return Err(operations);
         }
         if moment > reached.0 {
             (reached, from) = ((moment, reads[place]), reads[place]);
@@ -295,22 +271,8 @@ fn conflict(
     hidden: &[&ElementSpan],
 ) -> Conflict {
     let of = |i: u32| &history.operations[i as usize];
-    let shown = |i: u32| words::short(history.value(value_of(of(i))));
     if reached > until {
-        let reason = match (&of(by).call, &of(other).call) {
-            (_, Call::Add(_)) if other != read => {
-                format!("{} without {}, which had been added before", did(history, read), shown(other))
-            }
-            (_, Call::Remove(_)) if other != read => {
-                format!("{} with {}, which had been removed before", did(history, read), shown(other))
-            }
-            (Call::Add(_), _) => format!("{} with {} before that was added", did(history, read), shown(by)),
-            (Call::Remove(_), _) => {
-                format!("{} without {} before that was removed", did(history, read), shown(by))
-            }
-            _ => format!("{} against the order of other reads", did(history, read)),
-        };
-        return (vec![read, by, other], reason);
+        return vec![read, by, other];
     }
     // An element that no read shows was there all the time.
     let there = |life: &&&ElementSpan| {
@@ -318,20 +280,14 @@ fn conflict(
         of(life.added).completed < reached.max(of(read).invoked) && to > until
     };
     match hidden.iter().find(there) {
-        Some(life) => {
-            let reason =
-                format!("{} without {}, which had been added before", did(history, read), shown(life.added));
-            (life.removed.into_iter().chain([life.added, read]).collect(), reason)
-        }
+        Some(life) => life.removed.into_iter().chain([life.added, read]).collect(),
         None => {
             let all = hidden.iter().filter(|life| {
                 of(life.added).completed < until
                     && life.removed.is_none_or(|removed| of(removed).invoked > reached)
             });
             let operations = all.flat_map(|life| [Some(life.added), life.removed].into_iter().flatten());
-            let reason =
-                format!("{} without elements of which one or another was always there", did(history, read));
-            (operations.chain([read]).collect(), reason)
+            operations.chain([read]).collect()
         }
     }
 }

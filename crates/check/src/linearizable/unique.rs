@@ -57,10 +57,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
             Some((block, depth)) => {
                 members.push(Member { operation: i, block, position: 2 * depth + reading })
             }
-            None => {
-                let reason = "compare-and-sets replace one another's values in a circle".to_string();
-                return Placement::Impossible(Impossible { operations: vec![i], reason });
-            }
+            None => return Placement::Impossible(Impossible::among(vec![i])),
         }
     }
     Placement::Blocks { members, blocks: blocks as usize }
@@ -104,11 +101,7 @@ fn sightings(history: &History, part: &[u32], values: &mut Values) -> Result<(),
             let Call::Cas { expected, .. } = history.operations[cas as usize].call else { continue };
             match values.get(&expected).and_then(|known| known.replacer) {
                 Some(other) if other == cas => continue,
-                Some(other) => {
-                    let reason = "two compare-and-sets replaced the same value, which was written only once"
-                        .to_string();
-                    return Err(Impossible { operations: vec![other.min(cas), other.max(cas)], reason });
-                }
+                Some(other) => return Err(Impossible::among(vec![other, cas])),
                 None => {}
             }
             see(history, values, expected, cas, &mut happened)?;
@@ -141,9 +134,11 @@ fn see(
             }
             Ok(())
         }
+        // A compare-and-set of unknown outcome happened only because its value was seen.
         _ => {
-            let reason = format!("{} was seen, but nobody wrote it", history.value(value));
-            Err(Impossible { operations: vec![who], reason })
+            let written = history.operations[who as usize].value_written();
+            let witness = written.and_then(|written| values.get(&written)?.seen);
+            Err(Impossible::among(witness.into_iter().chain([who]).collect()))
         }
     }
 }

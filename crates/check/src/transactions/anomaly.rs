@@ -24,17 +24,17 @@ pub enum Anomaly {
     WriteSkew,
     /// Two readers saw two independent writes in different orders.
     LongFork,
-    /// A longer circle in which transactions did not see one another.
+    /// A longer cycle in which transactions did not see one another.
     AntiDependencies,
     /// A transaction did not see its own writes.
     Internal,
-    /// A transaction saw what it wrote only later.
+    /// A transaction saw a value that was written only later.
     FutureRead,
     /// A transaction read one key twice and got two answers.
     Unrepeatable,
     /// A value was read that was never written.
     NeverWritten,
-    /// What was read puts the writes of a key, or the appends to a list, in two orders.
+    /// Two reads of a list, or a read and real time, put writes in different orders.
     TwoOrders,
     /// An element that was appended once is in a list twice.
     Duplicate,
@@ -138,32 +138,43 @@ impl From<Contradiction> for Trouble {
     }
 }
 
-/// Special properties of a cycle.
+/// A step of a cycle: a transaction precedes another, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shape {
-    /// Two transactions replaced one version.
-    SameVersion,
-    /// Two that only read saw two writes in different orders.
-    Fork,
-    /// That one write is older than another was not read, but follows.
-    Inferred,
-    /// Nothing.
-    Plain,
+pub(super) struct Step {
+    pub(super) before: u32,
+    pub(super) after: u32,
+    pub(super) why: Why,
+    /// The key that it is about, if it is about one.
+    pub(super) key: Option<Key>,
+    /// Whether it is an order of writes that follows from the level's rules, not from reads or real time.
+    pub(super) inferred: bool,
 }
 
-/// The anomaly that a circle is.
-pub(super) fn of_circle(circle: &[Why], shape: Shape) -> Anomaly {
-    let count = |wanted: Why| circle.iter().filter(|why| **why == wanted).count();
-    match (count(Why::Overwrites), shape) {
-        (_, Shape::SameVersion) => Anomaly::LostUpdate,
-        _ if count(Why::RealTime) > 0 => Anomaly::StaleRead,
+impl Step {
+    pub(super) fn new(before: u32, after: u32, why: Why, key: Option<Key>) -> Step {
+        Step { before, after, why, key, inferred: false }
+    }
+}
+
+/// The anomaly that a cycle is.
+pub(super) fn of_cycle(cycle: &[Step]) -> Anomaly {
+    let count = |wanted: Why| cycle.iter().filter(|step| step.why == wanted).count();
+    // Each write is seen by one reader and missed by the other.
+    let forks = |at: usize| {
+        let (missed, seen) = (cycle[at], cycle[(at + 1) % cycle.len()]);
+        missed.why == Why::Overwrites && seen.why == Why::ReadsFrom && missed.key == seen.key
+    };
+    match (count(Why::Overwrites), count(Why::ReadsFrom), cycle) {
         _ if count(Why::Session) > 0 => Anomaly::Session,
-        (0, Shape::Inferred) => Anomaly::TwoOrders,
-        (0, _) if count(Why::WriteOrder) == circle.len() => Anomaly::DirtyWrite,
-        (0, _) => Anomaly::CircularFlow,
-        (1, _) => Anomaly::ReadSkew,
-        (2, _) if circle.len() == 2 => Anomaly::WriteSkew,
-        (_, Shape::Fork) => Anomaly::LongFork,
+        (0, 0, _) if count(Why::RealTime) > 0 => Anomaly::TwoOrders,
+        (0, _, _) if count(Why::RealTime) > 0 => Anomaly::FutureRead,
+        _ if count(Why::RealTime) > 0 => Anomaly::StaleRead,
+        (0, 0, _) => Anomaly::DirtyWrite,
+        (0, _, _) => Anomaly::CircularFlow,
+        (1, _, _) => Anomaly::ReadSkew,
+        (_, _, [one, other]) if one.key == other.key => Anomaly::LostUpdate,
+        (_, _, [_, _]) => Anomaly::WriteSkew,
+        (_, _, [_, _, _, _]) if (0..4).filter(|&at| forks(at)).count() == 2 => Anomaly::LongFork,
         _ => Anomaly::AntiDependencies,
     }
 }

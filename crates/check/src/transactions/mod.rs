@@ -7,8 +7,8 @@
 //! - `weak` (with `causes`): read committed, read atomic and causal, which need no search
 //! - `search` (with `timely`, `schedule`, `order` and `circle`): snapshot isolation and serializability, for
 //!   which the order of writes may have to be searched
-//! - `piece`: the smallest part that still violates a level; `relations`, `anomaly`, `words` and `brief`: its
-//!   name and explanation
+//! - `piece`: the smallest part that still violates a level; `relations` and `anomaly`: its cycle and name;
+//!   `words`, `contradiction`, `phrases` and `brief`: its explanation
 //! - `uncommitted`: read uncommitted; `single`: transactions of one access
 //! - `bank` (with `reach`, `ledger` and `timeouts`): accounts, whose transfers contain no reads
 //!
@@ -20,12 +20,14 @@ pub(crate) mod bank;
 mod brief;
 mod causes;
 mod circle;
+mod contradiction;
 mod explore;
 mod facts;
 mod ledger;
 mod net;
 mod order;
 mod pairs;
+mod phrases;
 mod piece;
 mod reach;
 mod relations;
@@ -41,9 +43,10 @@ mod words;
 mod written;
 
 use crate::budget::Budget;
+use crate::explain::sentence;
 pub use crate::history::is_transactional;
 use crate::history::{Clock, History};
-use crate::verdict::{Edge, Evidence, Exhausted, Level, Limit, Verdict, Witness};
+use crate::verdict::{Evidence, Exhausted, Level, Limit, Verdict, Witness};
 
 pub use anomaly::Anomaly;
 use anomaly::{Contradiction, Trouble};
@@ -51,7 +54,6 @@ pub use brief::{branch, brief, next};
 use explore::{Outcome, breaks, explore};
 use facts::{Chosen, Facts};
 use piece::Piece;
-use words::Speaker;
 pub use words::step;
 
 /// The name of the algorithm in reports.
@@ -119,8 +121,7 @@ impl<'a, 'b> Judge<'a, 'b> {
     }
 
     fn contradiction(&self, found: &Contradiction) -> Evidence {
-        let speaker = Speaker { history: self.history, among: found.operations.clone() };
-        let reason = speaker.contradiction(found);
+        let reason = contradiction::describe(self.history, found);
         let mut operations = found.operations.clone();
         operations.sort_unstable();
         Evidence { operations, cycle: Vec::new(), reason, key: Some(found.key), sufficient: true }
@@ -141,20 +142,13 @@ impl<'a, 'b> Judge<'a, 'b> {
             Ok(Facts { unrepeatable: Some(found), .. }) if level != Level::ReadCommitted => {
                 Some(told(&found))
             }
-            Ok(facts) => relations::circle(&piece.history, &facts, level).map(|mut circle| {
-                let origin = |transaction: u32| piece.origin[facts.position[transaction as usize] as usize];
-                for step in &mut circle {
-                    (step.before, step.after) = (origin(step.before), origin(step.after));
-                    step.key = step.key.map(|key| piece.keys[key.0 as usize]);
-                    cycle.push(Edge { before: step.before, after: step.after, why: step.why });
-                }
-                let among = circle.iter().map(|step| step.before).collect();
-                Speaker { history: self.history, among }.circle(&circle)
+            Ok(facts) => piece.cycle(self.history, &facts, level).map(|(reason, edges)| {
+                cycle = edges;
+                reason
             }),
             Err(Trouble::Unclear(_)) => None,
         };
-        let reason =
-            reason.unwrap_or_else(|| "no order of these transactions explains what they read".into());
+        let reason = reason.unwrap_or_else(|| sentence::no_order(self.history, &piece.origin));
         let operations = piece.origin.clone();
         if sufficient {
             self.pieces.push(piece);

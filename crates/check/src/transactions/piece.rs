@@ -1,13 +1,17 @@
 //! Reduces a history of transactions to the smallest part that still violates a level.
 //!
 //! A violating part proves that the whole violates, if each read keeps its value or is ignored: an order of the
-//! whole, without the removed transactions and accesses, is an order of the part. So a read is ignored if its
+//! whole, without the removed transactions, is an order of the part. So a read is ignored if its
 //! writer (or any of several possible ones) was removed, and elements of removed transactions are removed from
 //! lists.
 
 use hashbrown::{HashMap, HashSet};
 
-use crate::history::{Access, AccessKind, Call, History, Key, Operation, Outcome, Reply, Table, Value};
+use super::facts::Facts;
+use super::relations::{self, Cycle};
+use super::words;
+use crate::history::{Access, AccessKind, Call, History, Key, Operation, Outcome, Reply, Table, Time, Value};
+use crate::verdict::{Edge, Level};
 
 /// How many accesses all trials together may look at.
 const WORK_MAX: usize = 2_000_000;
@@ -117,29 +121,25 @@ impl Piece {
         )
     }
 
-    /// The same without one access of one transaction.
-    fn without_access(&self, i: usize, at: usize) -> Piece {
-        let mut operations = self.history.operations.clone();
-        let operation = &mut operations[i];
-        let less = |accesses: &[Access]| -> Box<[Access]> {
-            accesses
-                .iter()
-                .enumerate()
-                .filter(|(other, _)| *other != at)
-                .map(|(_, access)| access.clone())
-                .collect()
-        };
-        if let Outcome::Ok(Reply::Txn(accesses)) = &mut operation.outcome {
-            *accesses = less(accesses);
+    /// The sentence for the cycle that violates a level, and its steps as positions in the `whole` history.
+    pub(super) fn cycle(&self, whole: &History, facts: &Facts, level: Level) -> Option<(String, Vec<Edge>)> {
+        let committed: Vec<Time> = self.origin.iter().map(|&i| committed_by(whole, i)).collect();
+        let Cycle { steps: mut cycle, needs_time } =
+            relations::cycle(&self.history, facts, level, &committed)?;
+        let origin = |transaction: u32| self.origin[facts.position[transaction as usize] as usize];
+        for step in &mut cycle {
+            (step.before, step.after) = (origin(step.before), origin(step.after));
+            step.key = step.key.map(|key| self.keys[key.0 as usize]);
         }
-        if let Call::Txn(accesses) = &mut operation.call {
-            *accesses = less(accesses);
-        }
-        self.with(operations, self.origin.clone())
+        let notes = [(needs_time, words::AS_WRITTEN), (!facts.choices.is_empty(), words::AMBIGUOUS)];
+        let note: String = notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect();
+        let edges = cycle.iter().map(|step| Edge { before: step.before, after: step.after, why: step.why });
+        Some((words::describe(whole, &cycle, &note)?, edges.collect()))
     }
 
-    /// Cut down for as long as it still violates: first whole transactions, many at once, then single accesses. What is left depends on
-    /// what is tried first, so a large rest is cut down from the other end as well.
+    /// Removes transactions, many at once, for as long as the rest violates. The result depends on what is tried
+    /// first, so a large one is reduced from the other end as well. The remaining transactions keep all their
+    /// accesses, which the name of the anomaly depends on.
     pub(super) fn smallest(self, violates: &mut dyn FnMut(&History) -> bool) -> Piece {
         let forward = self.again().cut_down(End::First, violates);
         if forward.origin.len() <= FEW {
@@ -179,16 +179,33 @@ impl Piece {
             }
             chunk = chunk.div_ceil(2);
         }
-        for i in 0..self.origin.len() {
-            for at in (0..size(&self.history.operations[i])).rev() {
-                let less = self.without_access(i, at);
-                if trial(&less) {
-                    self = less;
-                }
-            }
-        }
         self
     }
+}
+
+/// When a transaction had certainly taken effect: at its reply, or after a timeout when it had been read.
+fn committed_by(history: &History, i: u32) -> Time {
+    let mut by = history.operations[i as usize].completed;
+    if !history.operations[i as usize].is_unknown() {
+        return by;
+    }
+    let is_own = |key: Key, value: &Value| {
+        history.accesses(i).contains(&Access { key, kind: AccessKind::Write(*value) })
+    };
+    let reads_own = |access: &Access| match &access.kind {
+        AccessKind::Read(value) => value.iter().any(|value| is_own(access.key, value)),
+        // A list shows the order of its appends by itself.
+        _ => false,
+    };
+    for (later, operation) in history.operations.iter().enumerate().skip(i as usize + 1) {
+        if operation.invoked > by {
+            break;
+        }
+        if operation.is_ok() && history.accesses(later as u32).iter().any(reads_own) {
+            by = by.min(operation.completed);
+        }
+    }
+    by
 }
 
 fn size(operation: &Operation) -> usize {

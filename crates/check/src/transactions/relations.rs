@@ -1,286 +1,435 @@
 //! The dependencies among a few transactions, and the cycle that violates a level.
 //!
-//! For the smallest part of a history, so that everything can be tried: which transaction saw which (wr), which
-//! did not see which (rw), whose write is older (ww), and what follows. If a write came before a read of its
-//! key that returned another one, it is older than that one; if it is newer than what a read returned, the read
-//! did not see it. What "came before" means depends on the level.
+//! The replies say which transaction saw which (wr), and for lists whose append is older (ww). Which write a read
+//! missed (rw) depends on the order of versions, which registers do not reveal. That order is built from the
+//! most to the least certain: what was read; real time, so that a load of the rows comes before their updates;
+//! then one inference at a time, by the rules of the weakest level first. The search stops at the first cycle,
+//! because anything follows from a contradiction.
+//!
+//! A cycle is preferred if the transactions violate the level that its anomaly implies: there is no lost update
+//! among transactions that satisfy snapshot isolation. Any other cycle needs real time, and its sentence says so.
 
-use super::facts::{Facts, INITIAL};
+use std::cell::OnceCell;
+
+use super::anomaly::{Anomaly, Step, of_cycle};
+use super::explore::breaks;
+use super::facts::{Facts, INITIAL, Read};
 use super::net::sessions;
-use crate::history::{History, Key};
+use crate::history::{Clock, History, Key, Time};
 use crate::verdict::{Level, Why};
 
-/// Above so many transactions no circle is looked for.
+/// Above so many transactions no cycle is looked for.
 const TRANSACTIONS_MAX: usize = 64;
 
-/// How many steps the search for a circle may take.
+/// How many steps the search for cycles of one length may take.
 const STEPS_MAX: u32 = 200_000;
 
-/// A step of a cycle: a transaction precedes another, and why.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Step {
-    pub(super) before: u32,
-    pub(super) after: u32,
-    pub(super) why: Why,
-    /// The key that it is about, where it is about one.
-    pub(super) key: Option<Key>,
-    /// Whether it follows from other steps, and was not read.
-    pub(super) follows: bool,
+/// How many steps the searches for cycles of all lengths may take together.
+const ALL_STEPS_MAX: u32 = 4_000_000;
+
+/// How many pairs of writes are ordered by inference before the search for a cycle is given up.
+const INFERENCES_MAX: usize = 32;
+
+/// The levels whose violation the name of a cycle can imply.
+const IMPLIED: [Level; 3] = [Level::ReadCommitted, Level::SnapshotIsolation, Level::Serializable];
+
+/// One attempt to find a cycle.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    /// Versions are in the order in which they were written, unless reads contradict that.
+    AsWritten,
+    /// Only what the level requires orders the versions.
+    AsRequired,
+}
+
+/// A relation between numbered things.
+#[derive(Clone)]
+struct Matrix {
+    size: usize,
+    cells: Vec<bool>,
+}
+
+impl Matrix {
+    fn new(size: usize) -> Matrix {
+        Matrix { size, cells: vec![false; size * size] }
+    }
+
+    fn has(&self, from: u32, to: u32) -> bool {
+        self.cells[from as usize * self.size + to as usize]
+    }
+
+    fn set(&mut self, from: u32, to: u32) {
+        self.cells[from as usize * self.size + to as usize] = true;
+    }
+
+    /// Adds a pair to a transitive relation, with all that follows.
+    fn link(&mut self, from: u32, to: u32) {
+        if self.has(from, to) {
+            return;
+        }
+        let all = 0..self.size as u32;
+        let earlier: Vec<u32> = all.clone().filter(|&i| i == from || self.has(i, from)).collect();
+        let later: Vec<u32> = all.filter(|&i| i == to || self.has(to, i)).collect();
+        earlier.iter().for_each(|&one| later.iter().for_each(|&other| self.set(one, other)));
+    }
 }
 
 /// All known dependencies between the transactions.
 struct Relations<'a> {
+    history: &'a History,
     facts: &'a Facts,
     level: Level,
-    count: usize,
+    attempt: Attempt,
+    committed: &'a [Time],
+    /// Whether a cycle is accepted although the transactions satisfy the level that its anomaly implies.
+    any_name: bool,
+    /// Whether an order was inferred that only serializability requires: that may cause such a cycle, not time.
+    serial: bool,
+    count: u32,
     /// For each pair the reasons, at most one of each kind.
     known: Vec<Vec<Step>>,
+    /// Every anti-dependency, with its key.
+    missed: Vec<Step>,
+    /// The order of versions, transitive.
+    older: Matrix,
+    register_reads: Vec<(u32, Read)>,
+    /// Whether the transactions violate each of [`IMPLIED`].
+    violates: &'a [OnceCell<bool>; 3],
 }
 
-/// The shortest circle that the level forbids.
-pub(super) fn circle(history: &History, facts: &Facts, level: Level) -> Option<Vec<Step>> {
+/// A cycle that a level forbids.
+pub(super) struct Cycle {
+    pub(super) steps: Vec<Step>,
+    /// Whether another order of versions, against real time or sessions, avoids its anomaly.
+    pub(super) needs_time: bool,
+}
+
+/// The shortest cycle that the level forbids. `committed`: by when each operation had certainly taken effect.
+pub(super) fn cycle(history: &History, facts: &Facts, level: Level, committed: &[Time]) -> Option<Cycle> {
     let count = facts.len();
     if count > TRANSACTIONS_MAX {
         return None;
     }
-    let mut relations = Relations { facts, level, count, known: vec![Vec::new(); count * count] };
-    relations.read();
-    relations.in_time(history);
-    relations.follow();
-    // What was read says more than what follows from it, even if it takes a longer circle.
-    let inferred = relations.known.iter().flatten().any(|step| step.follows);
-    let whole = std::mem::take(&mut relations.known);
-    relations.known =
-        whole.iter().map(|steps| steps.iter().copied().filter(|step| !step.follows).collect()).collect();
-    relations.shortest().or_else(|| {
-        relations.known = whole;
-        if inferred { relations.shortest() } else { None }
+    let is_list = |key: u32| facts.lists.iter().any(|list| list.key == key);
+    let reads =
+        (0..count as u32).flat_map(|reader| facts.reads.row(reader).iter().map(move |read| (reader, *read)));
+    let register_reads: Vec<(u32, Read)> = reads.filter(|(_, read)| !is_list(read.key)).collect();
+    let violates = Default::default();
+    let mut steps_left = ALL_STEPS_MAX;
+    [Attempt::AsWritten, Attempt::AsRequired].into_iter().find_map(|attempt| {
+        let relations = Relations {
+            history,
+            facts,
+            level,
+            attempt,
+            committed,
+            any_name: false,
+            serial: false,
+            count: count as u32,
+            known: vec![Vec::new(); count * count],
+            missed: Vec::new(),
+            older: Matrix::new(count),
+            register_reads: register_reads.clone(),
+            violates: &violates,
+        };
+        relations.find(&mut steps_left)
     })
 }
 
 impl Relations<'_> {
-    fn add(&mut self, before: u32, after: u32, why: Why, key: Option<u32>) -> bool {
-        let known = &mut self.known[before as usize * self.count + after as usize];
-        let new = before != after && !known.iter().any(|step| step.why == why);
-        if new {
-            known.push(Step { before, after, why, key: key.map(Key), follows: false });
+    fn find(mut self, steps_left: &mut u32) -> Option<Cycle> {
+        self.add_replies();
+        self.add_time();
+        if (0..self.count).any(|transaction| self.older.has(transaction, transaction)) {
+            return self.best(steps_left);
         }
-        new
-    }
-
-    fn between(&self, before: u32, after: u32) -> &[Step] {
-        &self.known[before as usize * self.count + after as usize]
-    }
-
-    fn writers(&self, key: u32) -> impl Iterator<Item = u32> + '_ {
-        (0..self.count as u32).filter(move |writer| self.facts.wrote(*writer, key))
-    }
-
-    /// What the answers say by themselves.
-    fn read(&mut self) {
-        let facts = self.facts;
-        for list in &facts.lists {
-            let key = Some(list.key);
-            let hidden: Vec<u32> =
-                self.writers(list.key).filter(|writer| !list.order.contains(writer)).collect();
-            let order = || list.order.iter().chain(&hidden).copied();
-            for (at, before) in list.order.iter().enumerate() {
-                for after in order().skip(at + 1) {
-                    self.add(*before, after, Why::WriteOrder, key);
-                }
-            }
-            for &(reader, length) in &list.reads {
-                for (at, writer) in order().enumerate().filter(|(_, writer)| *writer != reader) {
-                    if at < length as usize {
-                        self.add(writer, reader, Why::ReadsFrom, key);
-                    } else {
-                        self.add(reader, writer, Why::Overwrites, key);
-                    }
-                }
-            }
+        if self.attempt == Attempt::AsWritten {
+            self.order_as_written();
         }
-        for (reader, read) in self.register_reads() {
-            let key = Some(read.key);
-            if read.from != INITIAL {
-                self.add(read.from, reader, Why::ReadsFrom, key);
+        for inferences in 0..=INFERENCES_MAX {
+            self.add_versions(inferences);
+            if let Some(cycle) = self.best(steps_left) {
+                return Some(cycle);
             }
-            let others: Vec<u32> = self.writers(read.key).filter(|writer| *writer != reader).collect();
-            for writer in others {
-                let same = facts.reads.row(writer).contains(&read);
-                if read.from == INITIAL || (same && self.serial()) {
-                    self.add(reader, writer, Why::Overwrites, key);
-                }
-            }
+            let (rules, (older, newer)) = self.infer()?;
+            self.serial |= rules == Level::Serializable;
+            self.older.link(older, newer);
         }
+        None
     }
 
-    /// The shortest circle that the level forbids.
-    fn shortest(&self) -> Option<Vec<Step>> {
-        (1..=self.count).find_map(|length| {
-            let mut left = STEPS_MAX;
-            let from = |start| self.round(&mut vec![], start, start, length, &mut left);
-            (0..self.count as u32).find_map(from)
+    /// A cycle that deserves its name, or else one that needs the order in which the versions were written.
+    fn best(&mut self, steps_left: &mut u32) -> Option<Cycle> {
+        let choices: &[bool] = if self.serial { &[false] } else { &[false, true] };
+        choices.iter().find_map(|&needs_time| {
+            self.any_name = needs_time;
+            let steps = self.lost_update().or_else(|| self.shortest(steps_left))?;
+            Some(Cycle { steps, needs_time })
         })
     }
 
-    fn serial(&self) -> bool {
-        !matches!(self.level, Level::Causal | Level::ReadAtomic | Level::ReadCommitted)
-    }
-
-    fn register_reads(&self) -> Vec<(u32, super::facts::Read)> {
-        let list = |key: u32| self.facts.lists.iter().any(|list| list.key == key);
-        let all = (0..self.count as u32)
-            .flat_map(|reader| self.facts.reads.row(reader).iter().map(move |read| (reader, *read)));
-        all.filter(|(_, read)| !list(read.key)).collect()
-    }
-
-    fn in_time(&mut self, history: &History) {
-        let facts = self.facts;
-        if matches!(self.level, Level::Sequential | Level::Causal) {
-            let mut pairs = Vec::new();
-            sessions(history, facts, &mut |before, after| pairs.push((before, after)));
-            pairs.into_iter().for_each(|(before, after)| _ = self.add(before, after, Why::Session, None));
+    fn add(&mut self, step: Step) {
+        if step.before == step.after {
+            return;
         }
-        if self.level == Level::Linearizable {
-            let of = |transaction: u32| &history.operations[facts.position[transaction as usize] as usize];
-            for before in 0..self.count as u32 {
-                for after in (0..self.count as u32).filter(|after| of(before).precedes(of(*after))) {
-                    self.add(before, after, Why::RealTime, None);
-                }
-            }
+        if step.why != Why::Overwrites {
+            self.older.link(step.before, step.after);
+        } else if !self.missed.contains(&step) {
+            self.missed.push(step);
+        }
+        let known = &mut self.known[(step.before * self.count + step.after) as usize];
+        if known.iter().all(|other| other.why != step.why) {
+            known.push(step);
         }
     }
 
-    /// Who comes before whom in the sense that a read must respect: `[before's commit][after's start]`.
-    fn before(&self) -> Vec<bool> {
+    fn between(&self, before: u32, after: u32) -> &[Step] {
+        &self.known[(before * self.count + after) as usize]
+    }
+
+    fn writers(&self, key: u32) -> Vec<u32> {
+        (0..self.count).filter(|writer| self.facts.wrote(*writer, key)).collect()
+    }
+
+    fn pairs(&self) -> impl Iterator<Item = (u32, u32)> + use<> {
         let count = self.count;
-        // Two moments each, so that snapshot isolation does not chain two anti-dependencies.
-        let (size, single) = (2 * count, self.level != Level::SnapshotIsolation);
-        let mut reach = vec![false; size * size];
-        for transaction in 0..count {
-            reach[2 * transaction * size + 2 * transaction + 1] = true;
-            reach[(2 * transaction + 1) * size + 2 * transaction] = single;
-        }
-        for (pair, reasons) in self.known.iter().enumerate() {
-            let (before, after) = (pair / count, pair % count);
-            for step in reasons {
-                let counts = match self.level {
-                    Level::ReadAtomic | Level::ReadCommitted | Level::Causal => {
-                        matches!(step.why, Why::ReadsFrom | Why::Session)
-                    }
-                    _ => true,
-                };
-                let (from, to) = match step.why {
-                    Why::Overwrites => (2 * before, 2 * after + 1),
-                    _ => (2 * before + 1, 2 * after),
-                };
-                reach[from * size + to] |= counts;
+        (0..count)
+            .flat_map(move |one| (0..count).map(move |other| (one, other)))
+            .filter(|(one, other)| one != other)
+    }
+
+    fn common_key(&self, one: u32, other: u32) -> Option<u32> {
+        self.facts.writes.row(one).iter().copied().find(|&key| self.facts.wrote(other, key))
+    }
+
+    /// What the replies say by themselves.
+    fn add_replies(&mut self) {
+        for list in &self.facts.lists {
+            let on = |before, after, why| Step::new(before, after, why, Some(Key(list.key)));
+            let mut order = list.order.clone();
+            order.extend(self.writers(list.key).into_iter().filter(|writer| !list.order.contains(writer)));
+            for (at, &before) in list.order.iter().enumerate() {
+                order[at + 1..].iter().for_each(|&after| self.add(on(before, after, Why::WriteOrder)));
+            }
+            for &(reader, length) in &list.reads {
+                let (seen, unseen) = order.split_at(length as usize);
+                seen.iter().for_each(|&writer| self.add(on(writer, reader, Why::ReadsFrom)));
+                unseen.iter().for_each(|&writer| self.add(on(reader, writer, Why::Overwrites)));
             }
         }
-        if self.level != Level::ReadAtomic {
-            for by in 0..size {
-                for from in (0..size).filter(|from| reach[from * size + by]).collect::<Vec<usize>>() {
-                    for to in 0..size {
-                        reach[from * size + to] |= reach[by * size + to];
-                    }
+        for (reader, read) in self.register_reads.clone() {
+            let key = Some(Key(read.key));
+            if read.from == INITIAL {
+                for writer in self.writers(read.key) {
+                    self.add(Step::new(reader, writer, Why::Overwrites, key));
                 }
+            } else {
+                self.add(Step::new(read.from, reader, Why::ReadsFrom, key));
+            }
+        }
+    }
+
+    fn session_pairs(&self) -> Vec<(u32, u32)> {
+        let mut pairs = Vec::new();
+        sessions(self.history, self.facts, &mut |before, after| pairs.push((before, after)));
+        pairs
+    }
+
+    /// The pairs of which the first had ended, at a time given by its position, before the second was called.
+    fn real_time_pairs(&self, end: impl Fn(usize) -> Time) -> Vec<(u32, u32)> {
+        let at = |transaction: u32| self.facts.position[transaction as usize] as usize;
+        self.pairs()
+            .filter(|&(before, after)| end(at(before)) < self.history.operations[at(after)].invoked)
+            .collect()
+    }
+
+    /// Sessions or real time, where the level requires them.
+    fn add_time(&mut self) {
+        let (pairs, why) = match self.level {
+            Level::Sequential | Level::Causal => (self.session_pairs(), Why::Session),
+            Level::Linearizable => {
+                (self.real_time_pairs(|i| self.history.operations[i].completed), Why::RealTime)
+            }
+            _ => return,
+        };
+        pairs.into_iter().for_each(|(before, after)| self.add(Step::new(before, after, why, None)));
+    }
+
+    fn order_as_written(&mut self) {
+        let pairs = match self.history.clock {
+            Clock::Shared => self.real_time_pairs(|i| self.committed[i]),
+            Clock::PerProcess => self.session_pairs(),
+        };
+        for (before, after) in pairs {
+            if !self.older.has(after, before) {
+                self.older.link(before, after);
+            }
+        }
+    }
+
+    /// Adds the dependencies that the order of versions gives, after so many inferences.
+    fn add_versions(&mut self, inferences: usize) {
+        for (older, newer) in self.pairs() {
+            if self.older.has(older, newer)
+                && let Some(key) = self.common_key(older, newer)
+            {
+                let step = Step::new(older, newer, Why::WriteOrder, Some(Key(key)));
+                self.add(Step { inferred: inferences > 0, ..step });
+            }
+        }
+        for (reader, read) in self.register_reads.clone().into_iter().filter(|(_, read)| read.from != INITIAL)
+        {
+            for writer in self.writers(read.key) {
+                if self.older.has(read.from, writer) {
+                    self.add(Step::new(reader, writer, Why::Overwrites, Some(Key(read.key))));
+                }
+            }
+        }
+    }
+
+    /// What precedes what under the rules of a level. Transaction `t` starts at `2 * t` and commits at `2 * t + 1`.
+    fn reach(&self, rules: Level) -> Matrix {
+        let mut reach = Matrix::new(2 * self.count as usize);
+        for transaction in 0..self.count {
+            reach.link(2 * transaction, 2 * transaction + 1);
+            if rules == Level::Serializable {
+                reach.link(2 * transaction + 1, 2 * transaction);
+            }
+        }
+        for step in self.known.iter().flatten() {
+            let (start, commit) = (2 * step.before, 2 * step.before + 1);
+            match (rules, step.why) {
+                (Level::ReadAtomic, Why::ReadsFrom) => reach.set(commit, 2 * step.after),
+                (Level::Causal, Why::ReadsFrom | Why::Session) => reach.link(commit, 2 * step.after),
+                (Level::ReadAtomic | Level::Causal, _) => {}
+                (_, Why::Overwrites) => reach.link(start, 2 * step.after + 1),
+                _ => reach.link(commit, 2 * step.after),
             }
         }
         reach
     }
 
-    fn add_following(&mut self, before: u32, after: u32, why: Why, key: u32) -> bool {
-        let new = self.add(before, after, why, Some(key));
-        if new && let Some(step) = self.known[before as usize * self.count + after as usize].last_mut() {
-            step.follows = true;
-        }
-        new
+    /// Two writes of one key that have no order yet, in the order that the rules of some level require.
+    fn infer(&self) -> Option<(Level, (u32, u32))> {
+        let rules: &[Level] = match self.level {
+            Level::ReadCommitted => &[],
+            Level::ReadAtomic => &[Level::ReadAtomic],
+            Level::Causal => &[Level::ReadAtomic, Level::Causal],
+            Level::SnapshotIsolation => &[Level::ReadAtomic, Level::SnapshotIsolation],
+            _ => &[Level::ReadAtomic, Level::SnapshotIsolation, Level::Serializable],
+        };
+        rules.iter().find_map(|&rules| {
+            let reach = self.reach(rules);
+            let mut pairs: Vec<(u32, u32)> = Vec::new();
+            // A write that was visible to a read is older than the one that the read returned.
+            for &(reader, read) in self.register_reads.iter().filter(|(_, read)| read.from != INITIAL) {
+                let visible = |&writer: &u32| writer != reader && reach.has(2 * writer + 1, 2 * reader);
+                pairs.extend(
+                    self.writers(read.key).into_iter().filter(visible).map(|older| (older, read.from)),
+                );
+            }
+            // A writer that started before another writer of the key committed cannot have come after it.
+            if matches!(rules, Level::SnapshotIsolation | Level::Serializable) {
+                pairs.extend(self.pairs().filter(|&(one, other)| {
+                    reach.has(2 * one, 2 * other + 1) && self.common_key(one, other).is_some()
+                }));
+            }
+            let open = |&(one, other): &(u32, u32)| {
+                one != other && !self.older.has(one, other) && !self.older.has(other, one)
+            };
+            // If both orders follow, the order of the calls is the more likely one.
+            Some((rules, pairs.into_iter().filter(open).min_by_key(|(older, newer)| older > newer)?))
+        })
     }
 
-    /// Adds what follows until nothing does.
-    fn follow(&mut self) {
-        if self.level == Level::ReadCommitted {
-            return;
+    /// Two transactions that each missed the other's write of one key.
+    fn lost_update(&self) -> Option<Vec<Step>> {
+        if matches!(self.level, Level::Causal | Level::ReadAtomic | Level::ReadCommitted) {
+            return None;
         }
-        let reads = self.register_reads();
-        let size = 2 * self.count;
-        for _ in 0..self.count * self.count {
-            let reach = self.before();
-            let mut new = false;
-            for &(reader, read) in reads.iter().filter(|(_, read)| read.from != INITIAL) {
-                let others: Vec<u32> =
-                    self.writers(read.key).filter(|writer| ![reader, read.from].contains(writer)).collect();
-                for writer in others {
-                    let came = reach[(2 * writer as usize + 1) * size + 2 * reader as usize];
-                    if came {
-                        new |= self.add_following(writer, read.from, Why::WriteOrder, read.key);
-                    }
-                    let newer = reach[(2 * read.from as usize + 1) * size + 2 * writer as usize + 1]
-                        || self.between(read.from, writer).iter().any(|step| step.why == Why::WriteOrder);
-                    if newer {
-                        new |= self.add_following(reader, writer, Why::Overwrites, read.key);
-                    }
-                }
-            }
-            if self.level == Level::SnapshotIsolation {
-                for key in 0..self.facts.keys as u32 {
-                    let writers: Vec<u32> = self.writers(key).collect();
-                    for &one in &writers {
-                        for &other in writers.iter().filter(|other| **other != one) {
-                            // The one had read before the other committed, so it cannot have come after it.
-                            if reach[2 * one as usize * size + 2 * other as usize + 1] {
-                                new |= self.add_following(one, other, Why::WriteOrder, key);
-                            }
-                        }
-                    }
-                }
-            }
-            if !new {
-                break;
-            }
-        }
+        let back = |step: &Step| Step { before: step.after, after: step.before, ..*step };
+        let both =
+            self.missed.iter().filter(|step| step.before < step.after && self.missed.contains(&back(step)));
+        both.map(|step| vec![*step, back(step)]).find(|cycle| self.deserves_name(cycle))
     }
 
-    /// A circle of `length` steps from `start`, each transaction once.
-    fn round(
-        &self,
-        steps: &mut Vec<Step>,
-        start: u32,
-        at: u32,
-        length: usize,
-        left: &mut u32,
-    ) -> Option<Vec<Step>> {
-        *left = left.checked_sub(1)?;
-        for after in start..self.count as u32 {
-            let last = steps.len() + 1 == length;
-            if last != (after == start) || steps.iter().any(|step| step.after == after) {
+    /// The shortest cycle that the level forbids; of several, the one that needs the least to be understood.
+    fn shortest(&self, steps_left: &mut u32) -> Option<Vec<Step>> {
+        (2..=self.count as usize).find_map(|length| {
+            let allowed = STEPS_MAX.min(*steps_left);
+            let mut search = Search { length, path: Vec::new(), steps_left: allowed, best: None };
+            (0..self.count).for_each(|start| self.extend(&mut search, start, start));
+            *steps_left -= allowed - search.steps_left;
+            search.best
+        })
+    }
+
+    /// Continues a path from `start` that has reached `at`, with each transaction once.
+    fn extend(&self, search: &mut Search, start: u32, at: u32) {
+        let Some(left) = search.steps_left.checked_sub(1) else { return };
+        search.steps_left = left;
+        let last = search.path.len() + 1 == search.length;
+        for after in start..self.count {
+            if last != (after == start) || search.path.iter().any(|step| step.after == after) {
                 continue;
             }
             for &step in self.between(at, after) {
-                steps.push(step);
-                if last && !self.allowed(steps) {
-                    return Some(steps.clone());
+                search.path.push(step);
+                if !last {
+                    self.extend(search, start, after);
+                } else if self.forbids(&search.path)
+                    && search.best.as_ref().is_none_or(|best| effort(&search.path) < effort(best))
+                    && self.deserves_name(&search.path)
+                {
+                    search.best = Some(search.path.clone());
                 }
-                if !last && let Some(found) = self.round(steps, start, after, length, left) {
-                    return Some(found);
-                }
-                steps.pop();
+                search.path.pop();
             }
         }
-        None
     }
 
-    /// Whether a circle of these steps would be none that the level forbids.
-    fn allowed(&self, steps: &[Step]) -> bool {
-        let missed = |step: &Step| step.why == Why::Overwrites;
-        let count = steps.iter().filter(|step| missed(step)).count();
-        match self.level {
-            Level::SnapshotIsolation => {
-                (0..steps.len()).any(|at| missed(&steps[at]) && missed(&steps[(at + 1) % steps.len()]))
-            }
-            Level::ReadCommitted => count > 0,
-            Level::ReadAtomic | Level::Causal => count > 1,
-            _ => false,
+    fn forbids(&self, cycle: &[Step]) -> bool {
+        let count = |why: Why| cycle.iter().filter(|step| step.why == why).count();
+        let missed = |at: usize| cycle[at % cycle.len()].why == Why::Overwrites;
+        match (self.level, count(Why::Overwrites)) {
+            (_, 0) => true,
+            (Level::SnapshotIsolation, _) => !(0..cycle.len()).any(|at| missed(at) && missed(at + 1)),
+            (Level::ReadAtomic, 1) => cycle.len() == 2 && count(Why::ReadsFrom) == 1,
+            (Level::Causal, 1) => count(Why::WriteOrder) == 0,
+            (Level::ReadCommitted | Level::ReadAtomic | Level::Causal, _) => false,
+            _ => true,
         }
     }
+
+    /// Whether the transactions violate the weakest level that forbids the anomaly of this cycle.
+    fn deserves_name(&self, cycle: &[Step]) -> bool {
+        let at = match of_cycle(cycle) {
+            Anomaly::DirtyWrite | Anomaly::CircularFlow => 0,
+            Anomaly::LostUpdate | Anomaly::ReadSkew | Anomaly::LongFork => 1,
+            Anomaly::WriteSkew | Anomaly::AntiDependencies => 2,
+            _ => return true,
+        };
+        self.any_name
+            || IMPLIED[at].implies(self.level)
+            || *self.violates[at].get_or_init(|| breaks(self.history, IMPLIED[at]))
+    }
+}
+
+/// The state of a search for cycles of one length.
+struct Search {
+    length: usize,
+    path: Vec<Step>,
+    steps_left: u32,
+    best: Option<Vec<Step>>,
+}
+
+/// How much a cycle asks of its reader: inferences, then time, then anti-dependencies, then orders of writes.
+fn effort(cycle: &[Step]) -> [usize; 4] {
+    let count = |wanted: fn(&Step) -> bool| cycle.iter().filter(|step| wanted(step)).count();
+    [
+        count(|step| step.inferred),
+        count(|step| matches!(step.why, Why::RealTime | Why::Session)),
+        count(|step| step.why == Why::Overwrites),
+        count(|step| step.why == Why::WriteOrder),
+    ]
 }
