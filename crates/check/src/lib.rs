@@ -8,6 +8,7 @@
 //! - [`history`] operations, with interned keys and values; [`etcd`] the operations of etcd's store
 //! - [`builder`] builds a history from events, with warnings for anomalies
 //! - [`assessment`] the levels together with the [`guarantees`] of a workload, such as a log or a bank
+//! - [`custom`] checks a history against your own model
 //! - [`verdict`] levels, verdicts, evidence and the report; [`budget`] the limits of a check
 //!
 //! The contract of each level's checker, so that [`ladder`] can call it: it holds no state, never panics, asks
@@ -28,6 +29,7 @@ pub mod builder;
 pub mod causal;
 mod containers;
 mod convergence;
+pub mod custom;
 pub mod etcd;
 pub mod eventual;
 pub mod explain;

@@ -86,7 +86,7 @@ function views() {
   const out = [];
   if (offending.size) out.push(["example", "Counter-example"]);
   out.push(["time", D.shared ? "Timeline" : "History"]);
-  if (orderOf()) out.push(["order", "Order found"]);
+  if (orderOf()) out.push(["order", finding && finding.order && finding.verdict === "violated" ? "Longest order" : "Order found"]);
   return out;
 }
 function show(name) {
@@ -423,6 +423,7 @@ function tip(event) {
   const times = D.shared ? `<br><span>called</span> ${number(D.start[i])} <span>answered</span> ${D.took[i] < 0 ? "never" : number(D.start[i] + D.took[i])}` : "";
   t.innerHTML = `<b class="long">${escapeText(textOf(i))}</b> <span>${KINDS[kindOf(i)]}${failed(i) ? ", failed" : unknown(i) ? ", outcome unknown" : ""}</span><br>` +
     `<span>process</span> ${escapeText(D.processes[D.process[i]])} <span>id</span> ${D.id[i]}${times}` +
+    (D.state && D.state[i] !== null ? `<br><span>state after it</span> ${escapeText(D.texts[D.state[i]])}` : "") +
     (place >= 0 ? `<br><span>place in the order found</span> ${number(place)}` : "") + (offending.has(i) ? "<br><span>part of the counter-example</span>" : "");
   const left = Math.min(px + 14, width - t.offsetWidth - 8), topY = py + 18 + t.offsetHeight > height ? py - t.offsetHeight - 12 : py + 18;
   t.style.left = left + "px"; t.style.top = topY + "px";
@@ -471,7 +472,7 @@ matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => { re
 // ---- start ----
 readColors();
 $("name").textContent = D.name;
-$("facts").textContent = [`${number(D.total)} operations` + (N < D.total ? ` (${number(N)} shown)` : ""), `${number(timeLayout.rows.length)} processes`, `${number(D.keys.length)} ${D.keys.length === 1 ? "key" : "keys"}`, D.model, D.format]
+$("facts").textContent = [`${number(D.total)} operations` + (N < D.total ? ` (${number(N)} shown)` : ""), `${number(timeLayout.rows.length)} processes`, `${number(D.keys.length)} ${D.keys.length === 1 ? "key" : "keys"}`, D.model, D.format].filter(Boolean)
   .concat(D.staleness && D.staleness.stale ? [`${number(D.staleness.stale)} stale reads, the oldest by ${number(D.staleness.oldest)}`] : []).concat(D.warnings).join(" · ");
 const strongest = D.findings.find(f => f.verdict === "holds");
 $("levels").innerHTML = D.findings.map(f => `<button class="${f.verdict}${f === strongest ? " strongest" : ""}" data-level="${f.level}" title="${f.verdict}">${escapeText(f.title)}</button>`).join("");

@@ -2,8 +2,8 @@
 //!
 //! A model is a sequential specification: a first state, and a step from a state over a call to the next state, or
 //! nowhere when the answer is not one that the object could give. The trait asks for as little as Porcupine's; a Rust
-//! user who adds one gives it to [`search`](crate::linearizable::search::search) directly, with calls and replies of
-//! their own. The models here speak [`Call`] and [`Reply`].
+//! user who adds one gives it to a [`Checker`](crate::custom::Checker), with calls and replies of their own, or for the
+//! verdict alone to [`search`](crate::linearizable::search::search). The models here speak [`Call`] and [`Reply`].
 //!
 //! ```
 //! use synod_check::budget::Budget;

@@ -1,0 +1,173 @@
+//! Checks linearizability against your own [`Model`], with what the built-in models get: partitions that are
+//! checked one by one, a small counter-example, a sentence and the page.
+//!
+//! - [`Checker`] checks [`Operation`]s, which a [`Recorder`] can collect, and returns a [`Report`]
+//! - [`PowerSet`] turns a [`NondeterministicModel`], whose steps have several outcomes, into a model
+//!
+//! ```
+//! use synod_check::budget::Budget;
+//! use synod_check::custom::{Checker, Operation};
+//! use synod_check::model::Model;
+//!
+//! /// The seats of one show. A call names the show; the reply says whether a seat was left.
+//! struct Seats(u32);
+//!
+//! impl Model for Seats {
+//!     type Call = &'static str;
+//!     type Reply = bool;
+//!     type State = u32;
+//!     fn initial(&self) -> u32 {
+//!         self.0
+//!     }
+//!     fn step(&self, left: &u32, _: &&'static str, sold: Option<&bool>) -> Option<u32> {
+//!         sold.is_none_or(|sold| *sold == (*left > 0)).then(|| left.saturating_sub(1))
+//!     }
+//! }
+//!
+//! let operations = [
+//!     Operation::answered(0, "opera", true, 0, 10),
+//!     Operation::answered(1, "ballet", true, 5, 15),
+//!     Operation::answered(1, "opera", true, 20, 30),
+//! ];
+//! let checker = Checker::new(&Seats(1))
+//!     .partition_by(|show| show.to_string())
+//!     .describe_operation(|show, sold| format!("asked for a seat at the {show} and got {sold:?}"))
+//!     .describe_state(|left| format!("{left} seats left"));
+//! let report = checker.check(&operations, &Budget::default())?;
+//! assert_eq!(report.linearizable(), Some(false));
+//! assert_eq!(report.counter_example().unwrap().operations, [0, 2]);
+//! assert!(report.sentence().contains("process 1 asked for a seat at the opera"));
+//! assert!(report.page("seats").starts_with("<!doctype html>"));
+//! # Ok::<(), synod_check::custom::InvalidOperation>(())
+//! ```
+
+mod nondeterministic;
+mod operation;
+mod report;
+mod shrink;
+
+use std::fmt::Debug;
+
+use hashbrown::HashMap;
+
+pub use nondeterministic::{NondeterministicModel, PowerSet, StateSet};
+pub use operation::{InvalidOperation, Operation, Pending, Recorder};
+pub use report::Report;
+pub use shrink::CounterExample;
+
+use crate::budget::Budget;
+use crate::history::NEVER;
+use crate::linearizable::search::{Entry, Search, search};
+use crate::model::Model;
+use crate::verdict::Exhausted;
+use report::Partition;
+
+/// The operations of a model's history.
+type Operations<M> = [Operation<<M as Model>::Call, <M as Model>::Reply>];
+
+type PartitionBy<'a, C> = Box<dyn Fn(&C) -> String + 'a>;
+type DescribeOperation<'a, C, R> = Box<dyn Fn(&C, Option<&R>) -> String + 'a>;
+type DescribeState<'a, S> = Box<dyn Fn(&S) -> String + 'a>;
+
+/// A model, with the way to partition and to describe its histories.
+pub struct Checker<'a, M: Model> {
+    model: &'a M,
+    partition: Option<PartitionBy<'a, M::Call>>,
+    operation: DescribeOperation<'a, M::Call, M::Reply>,
+    state: DescribeState<'a, M::State>,
+}
+
+impl<'a, M: Model> Checker<'a, M> {
+    /// A checker with one partition, which describes calls, replies and states with [`Debug`].
+    pub fn new(model: &'a M) -> Checker<'a, M>
+    where
+        M::Call: Debug,
+        M::Reply: Debug,
+        M::State: Debug,
+    {
+        let operation = |call: &M::Call, reply: Option<&M::Reply>| match reply {
+            Some(reply) => format!("called {call:?} and got {reply:?}"),
+            None => format!("called {call:?}"),
+        };
+        let state = |state: &M::State| format!("{state:?}");
+        Checker { model, partition: None, operation: Box::new(operation), state: Box::new(state) }
+    }
+
+    /// Names the object that a call is about. Each object starts in the model's initial state and is checked
+    /// alone, so operations on different objects must not affect each other.
+    #[must_use]
+    pub fn partition_by(self, object: impl Fn(&M::Call) -> String + 'a) -> Self {
+        Checker { partition: Some(Box::new(object)), ..self }
+    }
+
+    /// Describes an operation, as the words after "process 3". The reply is `None` if the outcome is unknown.
+    #[must_use]
+    pub fn describe_operation(self, describe: impl Fn(&M::Call, Option<&M::Reply>) -> String + 'a) -> Self {
+        Checker { operation: Box::new(describe), ..self }
+    }
+
+    /// Describes a state, for sentences and for the page.
+    #[must_use]
+    pub fn describe_state(self, describe: impl Fn(&M::State) -> String + 'a) -> Self {
+        Checker { state: Box::new(describe), ..self }
+    }
+
+    /// Checks operations, given in any order. The budget's steps and memory apply to each partition.
+    ///
+    /// # Errors
+    /// If an operation completes before it is invoked.
+    pub fn check<'r>(
+        &'r self,
+        operations: &'r Operations<M>,
+        budget: &Budget<'_>,
+    ) -> Result<Report<'r, M>, InvalidOperation> {
+        operation::validate(operations)?;
+        let mut counter_example = None;
+        let mut partitions = Vec::new();
+        for (name, members) in self.partitions(operations) {
+            let entries: Vec<Entry<'_, M>> = members.iter().map(|&i| entry(&operations[i])).collect();
+            let back = |order: Vec<u32>| order.into_iter().map(|i| members[i as usize]).collect();
+            let (linearizable, order) = match search(self.model, &entries, budget) {
+                Search::Linearization(order) => (Ok(true), back(order)),
+                Search::None { stuck, longest, .. } => {
+                    let mut longest = back(longest);
+                    if counter_example.is_none() {
+                        let failure = shrink::Failure { accused: members[stuck as usize], longest };
+                        let (example, order) =
+                            shrink::shrink(self.model, operations, &members, failure, budget);
+                        (counter_example, longest) = (Some(example), order);
+                    }
+                    (Ok(false), longest)
+                }
+                Search::Exhausted { limit, passed, all } => {
+                    let progress = format!("passed {passed} of {all} completions");
+                    (Err(Exhausted { limit, progress }), Vec::new())
+                }
+            };
+            partitions.push(Partition { name, members, linearizable, order });
+        }
+        Ok(Report { checker: self, operations, partitions, counter_example })
+    }
+
+    /// The name and the operations of each partition, by invocation.
+    fn partitions(&self, operations: &Operations<M>) -> Vec<(Option<String>, Vec<usize>)> {
+        let mut all: Vec<usize> = (0..operations.len()).collect();
+        all.sort_by_key(|&i| operations[i].invoked);
+        let Some(object) = &self.partition else { return vec![(None, all)] };
+        let mut partitions: Vec<(Option<String>, Vec<usize>)> = Vec::new();
+        let mut numbers: HashMap<String, usize, foldhash::fast::FixedState> = HashMap::default();
+        for i in all {
+            let number = *numbers.entry(object(&operations[i].call)).or_insert_with_key(|name| {
+                partitions.push((Some(name.clone()), Vec::new()));
+                partitions.len() - 1
+            });
+            partitions[number].1.push(i);
+        }
+        partitions
+    }
+}
+
+fn entry<M: Model>(operation: &Operation<M::Call, M::Reply>) -> Entry<'_, M> {
+    let (call, invoked) = (&operation.call, operation.invoked);
+    Entry { call, reply: operation.reply(), invoked, completed: operation.completed().unwrap_or(NEVER) }
+}

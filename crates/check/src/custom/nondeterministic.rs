@@ -1,0 +1,136 @@
+//! Models whose steps have several possible outcomes, checked by the power set construction: the state of the
+//! search is the set of all states that the object can be in.
+
+use std::fmt;
+use std::hash::{BuildHasher, Hash, Hasher};
+
+use crate::model::Model;
+
+/// A sequential specification in which a call can lead to several states: a cache that may evict, a queue that
+/// may drop.
+///
+/// ```
+/// use synod_check::budget::Budget;
+/// use synod_check::custom::{Checker, NondeterministicModel, Operation, PowerSet};
+///
+/// /// A counter that may drop an increment. Calls increment (true) or read (false).
+/// struct Lossy;
+///
+/// impl NondeterministicModel for Lossy {
+///     type Call = bool;
+///     type Reply = u32;
+///     type State = u32;
+///     fn initial(&self) -> Vec<u32> {
+///         vec![0]
+///     }
+///     fn step(&self, count: &u32, increment: &bool, reply: Option<&u32>) -> Vec<u32> {
+///         match increment {
+///             true => vec![*count, count + 1],
+///             false => reply.is_none_or(|read| read == count).then_some(*count).into_iter().collect(),
+///         }
+///     }
+/// }
+///
+/// let checker = Checker::new(&PowerSet(Lossy));
+/// for (read, possible) in [(0, true), (1, true), (2, false)] {
+///     let operations = [Operation::answered(0, true, 0, 0, 1), Operation::answered(0, false, read, 2, 3)];
+///     assert_eq!(checker.check(&operations, &Budget::default()).unwrap().linearizable(), Some(possible));
+/// }
+/// ```
+pub trait NondeterministicModel: Sync {
+    /// A request.
+    type Call: Eq + Hash + Sync;
+    /// A reply.
+    type Reply: Eq + Hash + Sync;
+    /// The object's state.
+    type State: Clone + Eq + Hash + Send;
+
+    /// The states that the object can start in.
+    fn initial(&self) -> Vec<Self::State>;
+
+    /// The states after `call` took effect in `state` and was answered `reply`; none if it cannot be answered so.
+    /// A `reply` of `None` is unknown, and agrees with everything.
+    fn step(&self, state: &Self::State, call: &Self::Call, reply: Option<&Self::Reply>) -> Vec<Self::State>;
+}
+
+/// The [`Model`] of a [`NondeterministicModel`].
+///
+/// No operation counts as read-only: a read narrows the set of states.
+pub struct PowerSet<M>(pub M);
+
+/// A set of states.
+#[derive(Clone)]
+pub struct StateSet<S> {
+    /// Distinct states with their hashes, by which they are sorted: states have no order of their own.
+    states: Box<[(u64, S)]>,
+}
+
+impl<S> StateSet<S> {
+    /// The states, in no particular order.
+    pub fn iter(&self) -> impl Iterator<Item = &S> {
+        self.states.iter().map(|(_, state)| state)
+    }
+}
+
+impl<S: Eq + Hash> FromIterator<S> for StateSet<S> {
+    fn from_iter<I: IntoIterator<Item = S>>(states: I) -> Self {
+        let hasher = foldhash::fast::FixedState::default();
+        let mut hashed: Vec<(u64, S)> =
+            states.into_iter().map(|state| (hasher.hash_one(&state), state)).collect();
+        hashed.sort_by_key(|(hash, _)| *hash);
+        let mut distinct = Vec::with_capacity(hashed.len());
+        for state in hashed {
+            if !contains(&distinct, &state) {
+                distinct.push(state);
+            }
+        }
+        StateSet { states: distinct.into() }
+    }
+}
+
+fn contains<S: Eq>(sorted: &[(u64, S)], wanted: &(u64, S)) -> bool {
+    let from = sorted.partition_point(|(hash, _)| *hash < wanted.0);
+    sorted[from..].iter().take_while(|(hash, _)| *hash == wanted.0).any(|(_, state)| *state == wanted.1)
+}
+
+impl<S: Eq> PartialEq for StateSet<S> {
+    fn eq(&self, other: &Self) -> bool {
+        self.states.len() == other.states.len()
+            && self.states.iter().all(|state| contains(&other.states, state))
+    }
+}
+
+impl<S: Eq> Eq for StateSet<S> {}
+
+impl<S> Hash for StateSet<S> {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.states.iter().for_each(|(hash, _)| hasher.write_u64(*hash));
+    }
+}
+
+impl<S: fmt::Debug> fmt::Debug for StateSet<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut states: Vec<String> = self.iter().map(|state| format!("{state:?}")).collect();
+        states.sort_unstable();
+        f.write_str(&states.join(" or "))
+    }
+}
+
+impl<M: NondeterministicModel> Model for PowerSet<M> {
+    type Call = M::Call;
+    type Reply = M::Reply;
+    type State = StateSet<M::State>;
+
+    fn initial(&self) -> Self::State {
+        self.0.initial().into_iter().collect()
+    }
+
+    fn step(&self, state: &Self::State, call: &M::Call, reply: Option<&M::Reply>) -> Option<Self::State> {
+        let next: Self::State = state.iter().flat_map(|state| self.0.step(state, call, reply)).collect();
+        (!next.states.is_empty()).then_some(next)
+    }
+
+    fn held(state: &Self::State) -> usize {
+        size_of_val(&*state.states)
+    }
+}
