@@ -77,6 +77,10 @@ bench-check:
 bench-bank:
     cargo run --release -p synod-check --example bank
 
+# Histories with one planted anomaly each: is it named, and does the independent verifier accept every explanation (docs/explanations.md)?
+explanations histories="10000":
+    SYNOD_PLANTED={{histories}} cargo test --release -p synod-check --test planted -- --nocapture verified rejected
+
 # Many simulated clusters under faults: `just sweep raft 100000` is a night's work.
 sweep protocol="raft" seeds="1000":
     cargo run --release -- simulate --protocol {{protocol}} --seeds {{seeds}}

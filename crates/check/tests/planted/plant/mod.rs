@@ -1,0 +1,189 @@
+//! Generates histories of a correct store, each with one planted anomaly of a known kind.
+
+mod queue;
+mod register;
+mod set;
+mod transactions;
+
+use synod_check::builder::Builder;
+use synod_check::generate::Random;
+use synod_check::history::{Call, Datum, History, Key, ModelKind, NEVER, Operation, Outcome, Reply, Value};
+
+/// A history and what is wrong with it.
+pub(crate) struct Planted {
+    pub(crate) history: History,
+    pub(crate) anomaly: &'static str,
+    /// The position of an operation that the sentence must blame.
+    pub(crate) culprit: u32,
+}
+
+/// What surrounds the anomaly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Setting {
+    pub(crate) model: ModelKind,
+    /// Whether the objects are loaded before the workload starts.
+    pub(crate) preloaded: bool,
+    /// Whether some operations time out, with or without effect.
+    pub(crate) timeouts: bool,
+}
+
+const MODELS: [ModelKind; 5] =
+    [ModelKind::Register, ModelKind::Set, ModelKind::Queue, ModelKind::TxnRegister, ModelKind::ListAppend];
+
+impl Setting {
+    /// Consecutive seeds go through all settings.
+    pub(crate) fn of(seed: u64) -> Setting {
+        Setting {
+            model: MODELS[seed as usize % 5],
+            preloaded: seed / 5 % 2 == 1,
+            timeouts: seed / 10 % 2 == 1,
+        }
+    }
+}
+
+/// The history of a seed. Each setting goes through the anomalies of its model in turn.
+pub(crate) fn history(seed: u64) -> Planted {
+    let (mut timeline, turn) = (Timeline::new(seed), (seed / 20) as usize);
+    let (anomaly, id) = match timeline.setting.model {
+        ModelKind::Register => register::plant(&mut timeline, Some(turn)),
+        ModelKind::Set => set::plant(&mut timeline, Some(turn)),
+        ModelKind::Queue => queue::plant(&mut timeline, Some(turn)),
+        _ => transactions::plant(&mut timeline, Some(turn)),
+    }
+    .expect("an anomaly was asked for");
+    let history = timeline.builder.finish();
+    let culprit =
+        history.operations.iter().position(|operation| operation.id == id).expect("it was recorded");
+    Planted { history, anomaly, culprit: culprit as u32 }
+}
+
+/// The same workload without an anomaly.
+pub(crate) fn correct(seed: u64) -> History {
+    let mut timeline = Timeline::new(seed);
+    match timeline.setting.model {
+        ModelKind::Register => register::plant(&mut timeline, None),
+        ModelKind::Set => set::plant(&mut timeline, None),
+        ModelKind::Queue => queue::plant(&mut timeline, None),
+        _ => transactions::plant(&mut timeline, None),
+    };
+    timeline.builder.finish()
+}
+
+/// The name of an anomaly and the ID of its culprit.
+type Plant = (&'static str, u64);
+
+/// How an operation of the correct store ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    Acknowledged,
+    TimedOutWithEffect,
+    TimedOutWithoutEffect,
+    Failed,
+}
+
+impl End {
+    fn has_effect(self) -> bool {
+        matches!(self, End::Acknowledged | End::TimedOutWithEffect)
+    }
+
+    fn outcome(self, reply: Reply) -> Outcome {
+        match self {
+            End::Acknowledged => Outcome::Ok(reply),
+            End::Failed => Outcome::Failed,
+            _ => Outcome::Unknown,
+        }
+    }
+}
+
+/// Records operations that take effect one after another, in intervals that overlap.
+struct Timeline {
+    builder: Builder,
+    random: Random,
+    setting: Setting,
+    strings: bool,
+    now: i64,
+    /// No further operation is called before this.
+    floor: i64,
+    /// When each process has its last reply.
+    busy_until: Vec<i64>,
+    values: i64,
+}
+
+impl Timeline {
+    fn new(seed: u64) -> Timeline {
+        let (setting, mut random) = (Setting::of(seed), Random::new(seed));
+        let (builder, strings) = (Builder::new("planted", "generated", setting.model), random.percent(20));
+        Timeline { builder, random, setting, strings, now: 0, floor: 0, busy_until: Vec::new(), values: 0 }
+    }
+
+    fn key(&mut self, number: usize) -> Key {
+        self.builder.key(Datum::text(["x", "y", "z", "u", "v"][number]))
+    }
+
+    /// A value that was not used before.
+    fn fresh(&mut self) -> Value {
+        self.values += 1;
+        self.builder.value(if self.strings {
+            Datum::text(self.values.to_string())
+        } else {
+            Datum::Int(self.values)
+        })
+    }
+
+    fn end(&mut self) -> End {
+        match self.random.below(20) {
+            0 | 1 if self.setting.timeouts => End::TimedOutWithEffect,
+            2 if self.setting.timeouts => End::TimedOutWithoutEffect,
+            3 => End::Failed,
+            _ => End::Acknowledged,
+        }
+    }
+
+    /// How many operations of the correct store come before or after the anomaly.
+    fn length(&mut self) -> usize {
+        self.random.below(25)
+    }
+
+    /// An operation that takes effect next, and overlaps its neighbours.
+    fn next(&mut self, key: Key, call: Call, outcome: Outcome) -> u64 {
+        self.now += 10;
+        let invoked = self.floor.max(self.now - self.random.below(30) as i64);
+        let completed = self.now + self.random.below(30) as i64;
+        self.record(key, call, outcome, (invoked, completed))
+    }
+
+    /// Waits for all replies.
+    fn barrier(&mut self) {
+        self.now = self.busy_until.iter().copied().filter(|time| *time != NEVER).fold(self.now, i64::max) + 1;
+        self.floor = self.now;
+    }
+
+    /// An operation that overlaps no other answered one.
+    fn alone(&mut self, key: Key, call: Call, reply: Reply) -> u64 {
+        self.barrier();
+        let id = self.next(key, call, Outcome::Ok(reply));
+        self.barrier();
+        id
+    }
+
+    /// An operation in an interval after the last barrier.
+    fn during(&mut self, (from, to): (i64, i64), key: Key, call: Call, outcome: Outcome) -> u64 {
+        self.record(key, call, outcome, (self.floor + from, self.floor + to))
+    }
+
+    /// The outcome of a slow operation that takes effect: a late reply, or a timeout.
+    fn slow(&mut self) -> Outcome {
+        if self.setting.timeouts { Outcome::Unknown } else { Outcome::Ok(Reply::Done) }
+    }
+
+    fn record(&mut self, key: Key, call: Call, outcome: Outcome, (invoked, completed): (i64, i64)) -> u64 {
+        let idle: Vec<usize> = (0..self.busy_until.len()).filter(|&i| self.busy_until[i] < invoked).collect();
+        let number =
+            if idle.is_empty() { self.busy_until.len() } else { idle[self.random.below(idle.len())] };
+        self.busy_until.resize(self.busy_until.len().max(number + 1), 0);
+        self.busy_until[number] = if outcome == Outcome::Unknown { NEVER } else { completed };
+        let (process, id) = (self.builder.process(Datum::Int(number as i64)), self.builder.id(None));
+        self.builder.push(Operation { process, key, call, outcome, invoked, completed, id, line: 0 });
+        id
+    }
+}

@@ -1,0 +1,110 @@
+//! Two registers with reads, writes and compare-and-sets, and their anomalies.
+
+use synod_check::history::{Call, Key, Outcome, Reply, Value};
+
+use super::{End, Plant, Timeline};
+
+struct Registers<'a> {
+    timeline: &'a mut Timeline,
+    keys: [Key; 2],
+    values: [Value; 2],
+    /// The values of a workload that repeats them, which only a search can check.
+    repeated: Vec<Value>,
+}
+
+pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plant> {
+    let count = if timeline.random.percent(25) { 3 } else { 0 };
+    let repeated = (0..count).map(|_| timeline.fresh()).collect();
+    let keys = [timeline.key(0), timeline.key(1)];
+    let mut registers = Registers { timeline, keys, values: [Value::NIL; 2], repeated };
+    if registers.timeline.setting.preloaded {
+        (0..2).for_each(|at| registers.write_alone(at));
+    }
+    registers.run();
+    let plant = turn.map(|turn| registers.anomaly(turn));
+    registers.run();
+    plant
+}
+
+impl Registers<'_> {
+    fn run(&mut self) {
+        for _ in 0..self.timeline.length() {
+            let (at, end) = (self.timeline.random.below(2), self.timeline.end());
+            let new = match self.repeated.len() {
+                0 => self.timeline.fresh(),
+                count => self.repeated[self.timeline.random.below(count)],
+            };
+            let (call, reply) = match self.timeline.random.below(10) {
+                0..3 => (Call::Write(new), Reply::Done),
+                3 => (Call::Cas { expected: self.values[at], new }, Reply::Flag(true)),
+                _ => (Call::Read, Reply::Value(self.values[at])),
+            };
+            if end.has_effect() && call != Call::Read {
+                self.values[at] = new;
+            }
+            self.timeline.next(self.keys[at], call, end.outcome(reply));
+        }
+    }
+
+    fn write_alone(&mut self, at: usize) {
+        self.values[at] = self.timeline.fresh();
+        self.timeline.alone(self.keys[at], Call::Write(self.values[at]), Reply::Done);
+    }
+
+    fn read(&mut self, value: Value) -> u64 {
+        self.timeline.next(self.keys[0], Call::Read, Outcome::Ok(Reply::Value(value)))
+    }
+
+    fn anomaly(&mut self, turn: usize) -> Plant {
+        // The old value must be one that no write of unknown outcome can bring back.
+        if !self.repeated.is_empty() {
+            self.write_alone(0);
+        }
+        let (key, old, new) = (self.keys[0], self.values[0], self.timeline.fresh());
+        if self.timeline.setting.timeouts {
+            self.timeline.alone(key, Call::Read, Reply::Value(old));
+        }
+        self.timeline.barrier();
+        let read = |value| Outcome::Ok(Reply::Value(value));
+        match turn % 6 {
+            0 => {
+                self.timeline.alone(key, Call::Write(new), Reply::Done);
+                self.values[0] = new;
+                (0..self.timeline.random.below(3)).for_each(|_| _ = self.read(new));
+                let stale = self.read(old);
+                (0..self.timeline.random.below(4)).for_each(|_| _ = self.read(new));
+                ("stale read", stale)
+            }
+            1 => {
+                let outcome = self.timeline.slow();
+                self.timeline.during((0, 100), key, Call::Write(new), outcome);
+                self.timeline.during((10, 20), key, Call::Read, read(new));
+                let stale = self.timeline.during((30, 40), key, Call::Read, read(old));
+                self.timeline.during((50, 60), key, Call::Read, read(new));
+                self.timeline.barrier();
+                self.values[0] = new;
+                ("stale read", stale)
+            }
+            2 => {
+                let early = self.timeline.alone(key, Call::Read, Reply::Value(new));
+                self.timeline.alone(key, Call::Write(new), Reply::Done);
+                self.values[0] = new;
+                ("future read", early)
+            }
+            3 => {
+                self.timeline.next(key, Call::Write(new), End::Failed.outcome(Reply::Done));
+                ("aborted read", self.read(new))
+            }
+            4 => ("never written", self.read(new)),
+            _ => {
+                let (other, done) = (self.timeline.fresh(), Outcome::Ok(Reply::Flag(true)));
+                self.timeline.during((0, 20), key, Call::Cas { expected: old, new }, done.clone());
+                let second =
+                    self.timeline.during((10, 30), key, Call::Cas { expected: old, new: other }, done);
+                self.timeline.barrier();
+                self.values[0] = other;
+                ("lost update", second)
+            }
+        }
+    }
+}

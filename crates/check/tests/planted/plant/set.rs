@@ -1,0 +1,121 @@
+//! A set with additions, reads and sometimes removals, and its anomalies.
+
+use synod_check::history::{Call, Key, Outcome, Reply, Value};
+
+use super::{Plant, Timeline};
+
+struct Set<'a> {
+    timeline: &'a mut Timeline,
+    key: Key,
+    members: Vec<Value>,
+    removes: bool,
+}
+
+pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plant> {
+    let (key, removes) = (timeline.key(0), timeline.random.percent(30));
+    let mut set = Set { timeline, key, members: Vec::new(), removes };
+    if set.timeline.setting.preloaded {
+        (0..5).for_each(|_| _ = set.add_alone());
+    }
+    set.run();
+    let plant = turn.map(|turn| set.anomaly(turn));
+    set.timeline.barrier();
+    set.run();
+    plant
+}
+
+impl Set<'_> {
+    fn run(&mut self) {
+        for _ in 0..self.timeline.length() {
+            let (end, mut after) = (self.timeline.end(), self.members.clone());
+            let (call, reply) = match self.timeline.random.below(10) {
+                0..4 => {
+                    after.push(self.timeline.fresh());
+                    (Call::Add(after[after.len() - 1]), Reply::Done)
+                }
+                4 if self.removes && !after.is_empty() => (Call::Remove(after.remove(0)), Reply::Done),
+                _ => (Call::Read, self.with(&[])),
+            };
+            self.timeline.next(self.key, call, end.outcome(reply));
+            if end.has_effect() {
+                self.members = after;
+            }
+        }
+    }
+
+    /// A read's reply with further elements.
+    fn with(&self, more: &[Value]) -> Reply {
+        Reply::Values([&self.members[..], more].concat().into())
+    }
+
+    fn add_alone(&mut self) -> Value {
+        let value = self.timeline.fresh();
+        self.timeline.alone(self.key, Call::Add(value), Reply::Done);
+        self.members.push(value);
+        value
+    }
+
+    fn read_alone(&mut self, more: &[Value]) -> u64 {
+        self.timeline.alone(self.key, Call::Read, self.with(more))
+    }
+
+    fn read_during(&mut self, interval: (i64, i64), more: &[Value]) -> u64 {
+        self.timeline.during(interval, self.key, Call::Read, Outcome::Ok(self.with(more)))
+    }
+
+    fn add_slowly(&mut self, value: Value) {
+        let outcome = self.timeline.slow();
+        self.timeline.during((0, 100), self.key, Call::Add(value), outcome);
+    }
+
+    fn anomaly(&mut self, turn: usize) -> Plant {
+        let (key, one, other) = (self.key, self.timeline.fresh(), self.timeline.fresh());
+        self.timeline.barrier();
+        let (anomaly, culprit, added): (_, _, &[Value]) = match turn % 9 {
+            0 => {
+                self.timeline.alone(key, Call::Add(one), Reply::Done);
+                (0..self.timeline.random.below(2)).for_each(|_| _ = self.read_alone(&[one]));
+                (0..self.timeline.random.below(2)).for_each(|_| _ = self.add_alone());
+                ("lost element", self.read_alone(&[]), &[one])
+            }
+            1 => {
+                self.add_slowly(one);
+                self.read_during((10, 20), &[one]);
+                ("vanished element", self.read_during((30, 40), &[]), &[one])
+            }
+            2 => ("never written", self.read_alone(&[one]), &[]),
+            3 => {
+                self.timeline.next(key, Call::Add(one), Outcome::Failed);
+                ("aborted read", self.read_alone(&[one]), &[])
+            }
+            4 => {
+                let early = self.read_alone(&[one]);
+                (0..self.timeline.random.below(2)).for_each(|_| _ = self.read_alone(&[]));
+                self.timeline.alone(key, Call::Add(one), Reply::Done);
+                ("future read", early, &[one])
+            }
+            5 => {
+                let value = self.add_alone();
+                ("duplicate", self.read_alone(&[value]), &[])
+            }
+            6 => {
+                self.timeline.alone(key, Call::Add(one), Reply::Done);
+                self.timeline.alone(key, Call::Remove(one), Reply::Done);
+                ("stale read", self.read_alone(&[one]), &[])
+            }
+            7 => {
+                self.timeline.during((10, 20), key, Call::Add(one), Outcome::Ok(Reply::Done));
+                self.timeline.during((30, 40), key, Call::Add(other), Outcome::Ok(Reply::Done));
+                ("reordering", self.read_during((0, 50), &[other]), &[one, other])
+            }
+            _ => {
+                self.add_slowly(one);
+                self.add_slowly(other);
+                self.read_during((10, 30), &[one]);
+                ("fork", self.read_during((20, 40), &[other]), &[one, other])
+            }
+        };
+        self.members.extend(added);
+        (anomaly, culprit)
+    }
+}

@@ -1,0 +1,259 @@
+//! Transactions on five registers or lists, and their anomalies.
+
+use synod_check::history::{Access, AccessKind, Call, Key, ModelKind, Outcome, Reply, Value};
+use synod_check::transactions::Anomaly;
+
+use super::{End, Plant, Timeline};
+
+const KEYS: usize = 5;
+
+/// All values that were written to each key, in order.
+type State = [Vec<Value>; KEYS];
+
+struct Database<'a> {
+    timeline: &'a mut Timeline,
+    keys: [Key; KEYS],
+    state: State,
+    lists: bool,
+    /// Whether transactions write without reading the key first.
+    blind: bool,
+}
+
+/// A transaction in progress: its accesses, and its snapshot with its own writes.
+struct Transaction {
+    accesses: Vec<Access>,
+    view: State,
+}
+
+pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plant> {
+    let (lists, blind) = (timeline.setting.model == ModelKind::ListAppend, timeline.random.percent(50));
+    let keys = std::array::from_fn(|number| timeline.key(number));
+    let mut database = Database { timeline, keys, state: State::default(), lists, blind };
+    if database.timeline.setting.preloaded {
+        let per_transaction = if database.timeline.random.percent(70) { KEYS } else { 1 };
+        for rows in ["wx", "wy", "wz", "wu", "wv"].chunks(per_transaction) {
+            let load = database.start(&rows.join(" "));
+            database.commit_alone(load);
+        }
+    }
+    // Half of the anomalies come right after the load.
+    if turn.is_none() || database.timeline.random.percent(50) {
+        database.run();
+    }
+    let plant = turn.map(|turn| database.anomaly(turn));
+    database.timeline.barrier();
+    database.run();
+    plant
+}
+
+impl Database<'_> {
+    fn run(&mut self) {
+        for _ in 0..self.timeline.length() {
+            let access = |timeline: &mut Timeline| {
+                ["r", "u"][timeline.random.below(2)].to_string()
+                    + ["x", "y", "z", "u", "v"][timeline.random.below(KEYS)]
+            };
+            let script: Vec<String> =
+                (0..1 + self.timeline.random.below(3)).map(|_| access(self.timeline)).collect();
+            let (transaction, end) = (self.start(&script.join(" ")), self.timeline.end());
+            let (call, outcome) = self.finish(transaction, end);
+            self.timeline.next(self.keys[0], call, outcome);
+        }
+    }
+
+    /// Runs a script on the current state: `rx` reads x, `wx` writes it, and `ux` reads it first unless writes are blind.
+    fn start(&mut self, script: &str) -> Transaction {
+        let mut transaction = Transaction { accesses: Vec::new(), view: self.state.clone() };
+        self.proceed(&mut transaction, script);
+        transaction
+    }
+
+    fn proceed(&mut self, transaction: &mut Transaction, script: &str) {
+        for (kind, name) in script.split(' ').map(|access| access.split_at(1)) {
+            let at = "xyzuv".find(name).expect("a key");
+            let (key, versions) = (self.keys[at], &mut transaction.view[at]);
+            if kind == "r" || (kind == "u" && !self.blind) {
+                let kind = match self.lists {
+                    true => AccessKind::ReadList(Some(versions[..].into())),
+                    false => AccessKind::Read(Some(versions.last().copied().unwrap_or(Value::NIL))),
+                };
+                transaction.accesses.push(Access { key, kind });
+            }
+            if kind != "r" {
+                let value = self.timeline.fresh();
+                versions.push(value);
+                let kind = if self.lists { AccessKind::Append(value) } else { AccessKind::Write(value) };
+                transaction.accesses.push(Access { key, kind });
+            }
+        }
+    }
+
+    fn finish(&mut self, transaction: Transaction, end: End) -> (Call, Outcome) {
+        let mut asked = transaction.accesses.clone();
+        for Access { key, kind } in &mut asked {
+            match kind {
+                AccessKind::Read(result) => *result = None,
+                AccessKind::ReadList(result) => *result = None,
+                AccessKind::Write(value) | AccessKind::Append(value) => {
+                    self.state[key.0 as usize].extend(end.has_effect().then_some(*value));
+                }
+            }
+        }
+        (Call::Txn(asked.into()), end.outcome(Reply::Txn(transaction.accesses.into())))
+    }
+
+    fn commit_alone(&mut self, transaction: Transaction) -> u64 {
+        self.timeline.barrier();
+        let id = self.end_together(transaction, End::Acknowledged);
+        self.timeline.barrier();
+        id
+    }
+
+    /// Ends a transaction that is concurrent with all others since the last barrier.
+    fn end_together(&mut self, transaction: Transaction, end: End) -> u64 {
+        let (call, outcome) = self.finish(transaction, end);
+        let interval = (self.timeline.random.below(20) as i64, 20 + self.timeline.random.below(20) as i64);
+        self.timeline.during(interval, self.keys[0], call, outcome)
+    }
+
+    /// Commits concurrent transactions, and returns the ID of the last.
+    fn commit_together<const N: usize>(&mut self, transactions: [Transaction; N]) -> u64 {
+        transactions.map(|transaction| self.end_together(transaction, End::Acknowledged))[N - 1]
+    }
+
+    /// Ends a writer whose effect a reader will prove, so that it may time out.
+    fn end_writer(&mut self, writer: Transaction) {
+        let timed_out = self.timeline.setting.timeouts && self.timeline.random.percent(50);
+        self.end_together(writer, if timed_out { End::TimedOutWithEffect } else { End::Acknowledged });
+    }
+
+    /// A transaction whose snapshot has one key from another view.
+    fn reader(&mut self, view: &State, at: usize, script: &str) -> Transaction {
+        let mut reader = Transaction { accesses: Vec::new(), view: self.state.clone() };
+        reader.view[at].clone_from(&view[at]);
+        self.proceed(&mut reader, script);
+        reader
+    }
+
+    fn anomaly(&mut self, turn: usize) -> Plant {
+        // A write of unknown outcome that nothing has read could take effect late, and excuse the anomaly.
+        if self.timeline.setting.timeouts {
+            let read = self.start("rx ry rz");
+            self.commit_alone(read);
+        }
+        self.timeline.barrier();
+        let (anomaly, culprit) = match turn % if self.lists { 16 } else { 13 } {
+            turn @ 0..7 => self.cycle(turn),
+            turn @ 7..13 => self.bad_read(turn - 7),
+            turn => self.bad_list(turn - 13),
+        };
+        (anomaly.name(), culprit)
+    }
+
+    fn cycle(&mut self, turn: usize) -> (Anomaly, u64) {
+        match turn {
+            0 => {
+                let both = [self.start("ry ux"), self.start("rx uy")];
+                (Anomaly::WriteSkew, self.commit_together(both))
+            }
+            1 => {
+                let both = [self.start("rx wx"), self.start("rx ry wx")];
+                (Anomaly::LostUpdate, self.commit_together(both))
+            }
+            2 => {
+                let writer = self.start("ux uy");
+                let reader = self.reader(&writer.view, 1, "rx ry");
+                self.end_writer(writer);
+                (Anomaly::ReadSkew, self.commit_together([reader]))
+            }
+            3 => {
+                let (one, other) = (self.start("ux"), self.start("uy"));
+                let readers = [self.reader(&one.view, 0, "rx ry"), self.reader(&other.view, 1, "rx ry")];
+                self.end_writer(one);
+                self.end_writer(other);
+                (Anomaly::LongFork, self.commit_together(readers))
+            }
+            4 => {
+                let all = [self.start("ry ux"), self.start("rz uy"), self.start("rx uz")];
+                (Anomaly::AntiDependencies, self.commit_together(all))
+            }
+            5 => {
+                let mut one = self.start("ux");
+                let other = self.reader(&one.view, 0, "rx uy");
+                one.view[1].clone_from(&other.view[1]);
+                self.proceed(&mut one, "ry");
+                (Anomaly::CircularFlow, self.commit_together([one, other]))
+            }
+            _ => {
+                let (reader, writer) = (self.start("rx"), self.start("ux"));
+                self.commit_alone(writer);
+                // A process of its own, so that no session is broken.
+                self.timeline.busy_until.fill(i64::MAX);
+                (Anomaly::StaleRead, self.commit_together([reader]))
+            }
+        }
+    }
+
+    fn bad_read(&mut self, turn: usize) -> (Anomaly, u64) {
+        let mut writer = self.start("ux");
+        let mut reader = self.reader(&writer.view, 0, "ry rx");
+        let anomaly = match turn {
+            0 => {
+                self.end_together(writer, End::Failed);
+                Anomaly::Aborted
+            }
+            1 => {
+                self.proceed(&mut writer, "wx");
+                self.end_writer(writer);
+                Anomaly::Intermediate
+            }
+            2 => Anomaly::NeverWritten,
+            3 => {
+                writer.view = self.state.clone();
+                self.proceed(&mut writer, "rx");
+                reader = writer;
+                Anomaly::Internal
+            }
+            4 => {
+                reader.accesses.extend(writer.accesses.pop());
+                Anomaly::FutureRead
+            }
+            _ => {
+                reader.accesses.splice(0..0, self.start("rx").accesses);
+                self.end_writer(writer);
+                Anomaly::Unrepeatable
+            }
+        };
+        // A list that no later read continues would also be an incompatible order.
+        if self.lists && matches!(anomaly, Anomaly::Aborted | Anomaly::NeverWritten) {
+            self.state[0].clone_from(&reader.view[0]);
+        }
+        (anomaly, self.commit_together([reader]))
+    }
+
+    fn bad_list(&mut self, turn: usize) -> (Anomaly, u64) {
+        let writers = [self.start("wx wy"), self.start("wx wy")];
+        let writer = self.commit_together(writers);
+        let length = self.state[0].len();
+        let first = self.start("rx");
+        match turn {
+            2 => self.state[0].push(self.state[0][length - 1]),
+            _ => self.state[0].swap(length - 2, length - 1),
+        }
+        let second = self.start("rx ry");
+        match turn {
+            0 => {
+                self.commit_alone(second);
+                (Anomaly::DirtyWrite, writer)
+            }
+            1 => {
+                self.commit_alone(first);
+                (Anomaly::TwoOrders, self.commit_alone(second))
+            }
+            _ => {
+                self.commit_alone(second);
+                (Anomaly::Duplicate, writer)
+            }
+        }
+    }
+}
