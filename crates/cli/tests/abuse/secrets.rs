@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::common::{Client, Cluster, free_ports};
 
-/// The metrics port serves only metrics and health. No page and no log line shows a password of the command line.
+/// The metrics port does not serve the command line. No page and no log line shows a password of the command line.
 #[test]
 fn passwords_of_the_command_line_are_not_shown() {
     let ports = free_ports(2);
@@ -24,13 +24,11 @@ fn passwords_of_the_command_line_are_not_shown() {
     cluster.members[0].client = http;
     cluster.revive(0);
     let get = |port, path| Client::at(port, Duration::from_secs(30)).get(path).expect("a page");
-    for path in ["/metrics", "/health", "/livez", "/readyz"] {
+    for path in ["/metrics", "/health", "/livez", "/readyz", "/version", "/dashboard"] {
         let page = get(metrics, path);
         assert!(!page.starts_with("404") && !page.contains("hunter2"), "{path}: {page}");
     }
-    for path in ["/debug/vars", "/version", "/dashboard"] {
-        assert_eq!(get(metrics, path), "404 page not found\n", "{path}");
-    }
+    assert_eq!(get(metrics, "/debug/vars"), "404 page not found\n");
     let variables = get(http, "/debug/vars");
     assert!(variables.contains("--log-level=debug") && !variables.contains("hunter2"), "{variables}");
     assert!(!cluster.members[0].log().contains("hunter2"));

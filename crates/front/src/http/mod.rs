@@ -31,7 +31,7 @@ const UNUSED_BODY_WAIT: Duration = Duration::from_secs(1);
 pub enum Scope {
     /// All routes.
     Clients,
-    /// Only `/metrics`, `/health`, `/livez` and `/readyz`, as in etcd (`--listen-metrics-urls`).
+    /// Only metrics, health, the version and the dashboard's static page (`--listen-metrics-urls`).
     Metrics,
     /// Neither gRPC nor the JSON gateway (`--listen-client-http-urls` with `--enable-grpc-gateway=false`).
     Pages,

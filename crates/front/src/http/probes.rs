@@ -24,9 +24,9 @@ pub(super) async fn serve<B: Backend>(
         _ => (&path[1..], None),
     };
     match page {
-        "health" | "livez" | "readyz" | "metrics" => {}
+        "health" | "livez" | "readyz" | "metrics" | "version" | "dashboard" => {}
         // The metrics port is usually open to a whole network, without TLS.
-        "version" | "dashboard" | "debug/vars" if scope != Scope::Metrics => {}
+        "debug/vars" if scope != Scope::Metrics => {}
         _ => return None,
     }
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
