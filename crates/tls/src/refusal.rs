@@ -35,6 +35,10 @@ impl From<Refusal> for Error {
 pub(crate) fn explain(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(known) => io::Error::new(error.kind(), sentence(known)),
+        // rustls' text for this is a link to its manual.
+        None if error.kind() == io::ErrorKind::UnexpectedEof => {
+            io::Error::new(error.kind(), "the other side has closed the connection")
+        }
         None => error,
     }
 }
