@@ -11,7 +11,8 @@ use std::time::Duration;
 use crate::assessment::{Recording, Workload};
 use crate::budget::Budget;
 use crate::explain::words;
-use crate::history::{Datum, History, ModelKind};
+pub(crate) use crate::explain::words::quoted;
+use crate::history::{History, ModelKind};
 use crate::ladder;
 use crate::verdict::{Evidence, Finding, Level, Verdict};
 
@@ -174,15 +175,4 @@ pub(crate) fn evidence(operations: impl IntoIterator<Item = u32>, reason: String
 /// "process 4", for the operation at this position.
 pub(crate) fn who(history: &History, i: u32) -> String {
     words::who(history, &history.operations[i as usize])
-}
-
-/// A value for a sentence. Strings are quoted, so that `"3"` differs from `3`; collections and floats are not.
-pub(crate) fn quoted(datum: &Datum) -> String {
-    let is_float = |text: &str| text.contains('.') && text.parse::<f64>().is_ok();
-    match datum {
-        Datum::Text(text) if !text.starts_with(['[', '{']) && !text.starts_with("#{") && !is_float(text) => {
-            format!("{text:?}")
-        }
-        other => other.to_string(),
-    }
 }

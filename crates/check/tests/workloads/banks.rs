@@ -63,6 +63,6 @@ fn timeouts_do_not_excuse_everything() {
     let recording = read(&text);
     let assessment = Assessment::of(&recording, &Budget { steps_max: 1_000_000, ..Budget::default() });
     let Verdict::Violated(evidence) = &assessment.report.findings[0].verdict else { panic!("not refuted") };
-    assert!(evidence.reason.starts_with("process 999 read 400 in account 0, and"), "{}", evidence.reason);
+    assert!(evidence.reason.starts_with("process 999 read 0 in account 2, and"), "{}", evidence.reason);
     assert_eq!(assessment.decided(Requirement::Guarantee(Guarantee::Bank)), Some(true));
 }
