@@ -319,18 +319,18 @@ impl Case<'_> {
             && (sources.iter().all(|&source| self.before(source, newer)) || once && (replaces || seen_before))
     }
 
-    fn calls(&self, of: u32, call: &Call) -> Vec<u32> {
+    pub(super) fn calls(&self, of: u32, call: &Call) -> Vec<u32> {
         self.neighbours(of).filter(|&i| self.op(i).call == *call).collect()
     }
 
     /// How often a read of a set returned an element.
-    fn count(&self, read: u32, value: Value) -> usize {
+    pub(super) fn count(&self, read: u32, value: Value) -> usize {
         let Some(Reply::Values(members)) = self.op(read).reply() else { return 0 };
         members.iter().filter(|member| **member == value).count()
     }
 
     /// Whether a read of a set lacks an element that cannot have been removed.
-    fn lacks(&self, read: u32, value: Value) -> bool {
+    pub(super) fn lacks(&self, read: u32, value: Value) -> bool {
         matches!(self.op(read).reply(), Some(Reply::Values(members)) if !members.contains(&value))
             && self.calls(read, &Call::Remove(value)).iter().all(|&remove| self.before(read, remove))
     }

@@ -8,6 +8,7 @@
 //! A sentence that it cannot parse is rejected. It shares with the checker only the types of a history and the
 //! spelling of single operations and values.
 
+mod convergence;
 mod cycles;
 mod isolation;
 mod linearizable;
@@ -125,6 +126,7 @@ pub(crate) fn verify(history: &History, explanation: &Explanation) -> Result<Acc
         {
             linearizable::verify(&case, sentence)
         }
+        ModelKind::Set if *level == Level::Eventual => convergence::verify(&case, sentence),
         _ => Err(Rejected::Unsupported),
     }
 }
