@@ -213,6 +213,10 @@ pub fn check(settings: &Settings) -> Result<(), MemberError> {
             settings.data_dir.display()
         ));
     }
+    // The remains of an interrupted restore count as data, beside which invalid flags are not an error yet.
+    if let Some(trouble) = &settings.founding.trouble {
+        return refuse(trouble.to_string());
+    }
     if let Some(wal_dir) = &settings.wal_dir
         && !log_move::segments(wal_dir)?.is_empty()
     {

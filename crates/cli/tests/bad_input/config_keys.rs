@@ -71,6 +71,7 @@ fn other_value(file: &Path, key: &str, logged: &Value) -> Option<String> {
         ("heartbeat-interval" | "election-timeout", _) => format!("{ours}ms"),
         ("auto-compaction-retention", _) => format!("{ours}h"),
         ("quota-backend-bytes", "0") => (2_u64 << 30).to_string(),
+        ("data-dir", "") => "m.etcd".to_owned(),
         _ => ours.to_owned(),
     };
     let is_same = ours == theirs || duration(key, &ours).is_ok_and(|ours| duration(key, &theirs) == Ok(ours));
