@@ -7,7 +7,8 @@
 //! The modules:
 //! - [`history`] operations, with interned keys and values; [`etcd`] the operations of etcd's store
 //! - [`builder`] builds a history from events, with warnings for anomalies
-//! - [`assessment`] the levels together with the [`guarantees`] of a workload, such as a log or a bank
+//! - [`assessment`] the levels together with the [`guarantees`] of a workload, such as a log or a bank;
+//!   [`ruling`] just one of them
 //! - [`custom`] checks a history against your own model
 //! - [`verdict`] levels, verdicts, evidence and the report; [`budget`] the limits of a check
 //!
@@ -48,6 +49,7 @@ mod names;
 pub mod reading;
 pub mod reads_from;
 pub mod registers;
+pub mod ruling;
 pub mod sequential;
 pub mod transactions;
 pub mod verdict;
