@@ -7,6 +7,7 @@
 //! `page.html` is the template; `data.js` reads the [columns], `picture.js` draws, `page.js` reacts.
 
 pub mod columns;
+pub mod external;
 pub mod story;
 pub mod timeline;
 
@@ -43,9 +44,13 @@ const KINDS: [&str; 10] =
 /// The page for a run. The filter picks events of the picture; the story is always that of the whole run.
 #[must_use]
 pub fn page(run: &Run<'_>, filter: &Filter) -> String {
-    let data = data(run, filter).to_string();
+    fill(&data(run, filter))
+}
+
+/// The template, filled with a run's data.
+fn fill(data: &serde_json::Value) -> String {
     // A text may hold anything, also "</script>"; in JSON text "<" may be written as an escape everywhere.
-    let data = data.replace('<', "\\u003c");
+    let data = data.to_string().replace('<', "\\u003c");
     let template = include_str!("page.html");
     let mut page = String::with_capacity(template.len() + data.len() + 64 * 1024);
     for (place, part) in template.split("{{").enumerate() {
@@ -71,27 +76,16 @@ fn data(run: &Run<'_>, filter: &Filter) -> serde_json::Value {
     let row = |node: Option<NodeId>| {
         node.and_then(|node| timeline.nodes.binary_search(&node).ok()).map_or(0, |place| place as u64 + 1)
     };
-    let events = events(run.happenings, filter);
-    let (mut at, mut kind, mut from, mut to, mut took) =
-        (Column::default(), Column::default(), Column::default(), Column::default(), Column::default());
-    let (mut texts, mut last) = (Texts::default(), 0);
-    for event in &events {
-        at.push(event.at - last);
-        last = event.at;
-        kind.push(event.kind);
-        from.push(row(event.node));
-        if event.kind < MESSAGES {
-            to.push(row(event.to));
-            took.push(event.took);
-        }
-        texts.push(&event.text);
+    let mut columns = Columns::default();
+    for event in events(run.happenings, filter) {
+        columns.push(event.at, event.kind, (row(event.node), row(event.to)), event.took, &event.text);
     }
     let standing = |it: &timeline::Standing| {
         let rank = if is_leader(&it.role) { 2 } else { u64::from(it.role.ends_with("Candidate")) };
         json!([row(Some(it.node)), it.from.0, it.to.0, rank, it.role, (run.term)(it.term)])
     };
     let line = |line: &Line| json!([line.text, line.at.map(|(from, to)| [from.0, to.0])]);
-    json!({
+    let mut data = json!({
         "protocol": run.protocol,
         "command": run.command,
         "verdict": story.verdict,
@@ -107,11 +101,46 @@ fn data(run: &Run<'_>, filter: &Filter) -> serde_json::Value {
         "kinds": KINDS,
         "happenings": run.happenings.len(),
         "complete": run.happenings.iter().all(|happening| filter.shows(happening)),
-        "count": events.len(),
-        "at": at.encoded(), "kind": kind.encoded(), "from": from.encoded(), "to": to.encoded(), "took": took.encoded(),
-        "forms": texts.forms(),
-        "texts": texts.column.encoded(),
-    })
+    });
+    columns.add_to(&mut data);
+    data
+}
+
+/// The events of a page, as `data.js` reads them.
+#[derive(Default)]
+struct Columns {
+    count: usize,
+    last: u64,
+    at: Column,
+    kind: Column,
+    from: Column,
+    to: Column,
+    took: Column,
+    texts: Texts,
+}
+
+impl Columns {
+    /// Appends an event that is not earlier than the last one. Only a message has a second row and a flight time.
+    fn push(&mut self, at: u64, kind: u64, (from, to): (u64, u64), took: u64, text: &str) {
+        self.count += 1;
+        self.at.push(at - std::mem::replace(&mut self.last, at));
+        self.kind.push(kind);
+        self.from.push(from);
+        if kind < MESSAGES {
+            self.to.push(to);
+            self.took.push(took);
+        }
+        self.texts.push(text);
+    }
+
+    fn add_to(&self, data: &mut serde_json::Value) {
+        data["count"] = json!(self.count);
+        data["forms"] = json!(self.texts.forms());
+        let columns = [&self.at, &self.kind, &self.from, &self.to, &self.took, &self.texts.column];
+        for (name, column) in ["at", "kind", "from", "to", "took", "texts"].into_iter().zip(columns) {
+            data[name] = column.encoded().into();
+        }
+    }
 }
 
 /// An event of the picture: a message from sending to arrival, or a mark.

@@ -118,7 +118,8 @@ function step(by) {
 $("verdict").textContent = document.title = D.verdict;
 $("evidence").textContent = D.evidence;
 $("command").textContent = D.command;
-$("head").classList.toggle("failed", violations.length > 0);
+$("head").classList.toggle("failed", violations.length > 0 || D.valid === false);
+$("head").classList.toggle("unknown", D.valid === null);
 $("story").append(...D.story.map(([text, time]) => {
   const item = document.createElement("li");
   if (!time) { item.textContent = text; return item; }
@@ -142,8 +143,8 @@ const swatch = (name, ink, toggles) => {
 const numbered = names => names.map(name => D.kinds.indexOf(name));
 $("legend").append(
   ...(D.leaders ? [swatch("leads", "leader"), swatch("candidate", "candidate")] : []), swatch(D.leaders ? "down, or no leader" : "down", "down"), swatch("fault", "fault"),
-  swatch("message", "message", [MESSAGE]), swatch("lost message", "lost", [LOST]), swatch("applied", "applied", [APPLIED]),
-  swatch("disk, clients, notes", "other", numbered(["synced", "records", "client", "note", "stands"])),
+  swatch("message", "message", [MESSAGE]), swatch("lost message", "lost", [LOST]), swatch(D.kinds[APPLIED], "applied", [APPLIED]),
+  swatch(D.kinds.includes("stderr") ? "standard error, notes" : "disk, clients, notes", "other", numbered(["synced", "records", "client", "note", "stands", "stderr"])),
 );
 const help = () => `Drag to move, ${scrolls() ? "Ctrl and " : ""}wheel or pinch to zoom, click an event. In the picture: ← → next event, Shift+← → move, + − 0 zoom, E F V next election, fault, violation (with Shift: the one before).`;
 
