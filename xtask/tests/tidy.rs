@@ -22,6 +22,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("synod-member", 5),
     ("synod-load", 3),
     ("synod-claims", 4),
+    ("synod-harness", 4),
     ("synod-cli", 6),
 ];
 

@@ -49,6 +49,7 @@ enum Command {
     /// Find the strongest consistency level of a history
     Check(check::CheckArgs),
     Simulate(simulate::Options),
+    Test(Box<synod_harness::Args>),
     Play(play::Options),
     Contract(contract::Options),
     Keygen(keygen::Options),
@@ -155,6 +156,7 @@ fn main() -> ExitCode {
         }
         Command::Man { folder } => man(&folder),
         Command::Simulate(options) => simulate::run(&options),
+        Command::Test(args) => synod_harness::run(&args),
         Command::Play(options) => play::run(&options),
         Command::Contract(options) => contract::run(&options),
         Command::Check(CheckArgs { cluster: Some(check), .. }) => ctl::run_check(&cli.target, &check),

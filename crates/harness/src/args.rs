@@ -1,0 +1,153 @@
+//! The flags that all subjects share: the load, the faults, the seeds and the output.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::schedule::{FaultKind, Schedule};
+
+/// The most nodes in one run of `synod test`.
+pub const NODES_MAX: usize = 500;
+
+/// The most concurrent clients in one run of `synod test`.
+pub const CLIENTS_MAX: usize = 10_000;
+
+/// The longest time that a flag of `synod test` accepts, in seconds.
+const SECONDS_MAX: u32 = 1_000_000;
+
+/// The flags of all subjects.
+#[derive(clap::Args, Clone, Debug)]
+pub struct Common {
+    /// Number of nodes
+    #[arg(long, value_name = "N", value_parser = count::<NODES_MAX>, help_heading = "Load")]
+    pub node_count: Option<usize>,
+    /// How long clients send requests
+    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = positive_seconds, help_heading = "Load")]
+    pub time_limit: Duration,
+    /// Requests per second, of all clients together [default with --bin: 5]
+    #[arg(long, value_name = "N", value_parser = non_negative, help_heading = "Load")]
+    pub rate: Option<f64>,
+    /// Number of clients; 4n means four for each node [default with --bin: 1n]
+    #[arg(long, value_name = "N", value_parser = concurrency, help_heading = "Load")]
+    pub concurrency: Option<Concurrency>,
+
+    /// Faults to inject, separated by commas: partition, kill, pause, loss, duplicate, reorder, members, or all
+    #[arg(long, value_name = "FAULTS", value_delimiter = ',', value_parser = nemesis, help_heading = "Faults")]
+    pub nemesis: Vec<Nemesis>,
+    /// Average time from the start of a fault to its end, and from there to the next one of its kind
+    /// [default: a fifth of the time limit, at most 10]
+    #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Faults")]
+    pub nemesis_interval: Option<Duration>,
+    /// Inject exactly these faults instead of drawing them, for example partition:halves@2+5,kill@8+1:ack
+    #[arg(long, value_name = "FAULTS", help_heading = "Faults")]
+    pub schedule: Option<Schedule>,
+
+    /// Seed of the faults and the requests [default: random]
+    #[arg(long, value_name = "N", help_heading = "Runs")]
+    pub seed: Option<u64>,
+    /// Run this many consecutive seeds, side by side
+    #[arg(long, value_name = "N", value_parser = count::<1_000_000>, help_heading = "Runs")]
+    pub seeds: Option<usize>,
+    /// Run this many consecutive seeds, one after another
+    #[arg(long, value_name = "N", value_parser = count::<1_000_000>, conflicts_with = "seeds", help_heading = "Runs")]
+    pub test_count: Option<usize>,
+    /// Run one seed this many times, and count how often it fails
+    #[arg(long, value_name = "N", value_parser = count::<1_000>, conflicts_with_all = ["seeds", "test_count"], help_heading = "Runs")]
+    pub repeat: Option<usize>,
+    /// Number of runs at the same time [default: by the number of CPU cores and nodes]
+    #[arg(long, short, value_name = "N", value_parser = count::<1_000>, help_heading = "Runs")]
+    pub jobs: Option<usize>,
+    /// Run the remaining seeds after one has failed
+    #[arg(long, help_heading = "Runs")]
+    pub keep_going: bool,
+    /// Reduce a failing schedule to the fewest faults, and count how often that one fails
+    #[arg(long, help_heading = "Runs")]
+    pub shrink: bool,
+
+    /// Directory for the results; DIR/latest links to the reported run
+    #[arg(long, value_name = "DIR", default_value = "store", help_heading = "Output")]
+    pub store: PathBuf,
+    /// Print one JSON object for each run; all other text goes to standard error
+    #[arg(long, help_heading = "Output")]
+    pub json: bool,
+}
+
+/// A number of clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Concurrency {
+    /// So many in all.
+    Total(usize),
+    /// So many for each node.
+    PerNode(usize),
+}
+
+impl Concurrency {
+    /// The number of clients for so many nodes.
+    ///
+    /// # Errors
+    /// If it exceeds [`CLIENTS_MAX`].
+    pub fn clients(self, nodes: usize) -> anyhow::Result<usize> {
+        let clients = match self {
+            Concurrency::Total(clients) => clients,
+            Concurrency::PerNode(each) => each * nodes,
+        };
+        anyhow::ensure!(
+            clients <= CLIENTS_MAX,
+            "--concurrency gives {clients} clients; the limit is {CLIENTS_MAX}"
+        );
+        Ok(clients)
+    }
+}
+
+/// A word of `--nemesis`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Nemesis {
+    /// No fault.
+    None,
+    /// Every fault that the subject supports.
+    All,
+    /// One kind.
+    Kind(FaultKind),
+}
+
+fn nemesis(word: &str) -> Result<Nemesis, String> {
+    match word.trim() {
+        "" | "none" => Ok(Nemesis::None),
+        "all" => Ok(Nemesis::All),
+        name => name.parse().map(Nemesis::Kind),
+    }
+}
+
+fn concurrency(text: &str) -> Result<Concurrency, String> {
+    let parsed = match text.trim().strip_suffix('n') {
+        Some(each) => count::<CLIENTS_MAX>(each).map(Concurrency::PerNode),
+        None => count::<CLIENTS_MAX>(text).map(Concurrency::Total),
+    };
+    parsed.map_err(|error| format!("{error}, or a multiple of the node count such as 2n"))
+}
+
+/// Parses a whole number from 1 to `MOST`.
+pub(crate) fn count<const MOST: usize>(text: &str) -> Result<usize, String> {
+    let number = text.trim().parse().ok().filter(|number| (1..=MOST).contains(number));
+    number.ok_or_else(|| format!("expected a whole number from 1 to {MOST}"))
+}
+
+pub(crate) fn non_negative(text: &str) -> Result<f64, String> {
+    let number = text.trim().parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0);
+    number.ok_or_else(|| "expected a number that is not negative".to_owned())
+}
+
+/// Parses seconds, to the millisecond: `20`, `0.5` or `20s`.
+pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
+    match non_negative(text.trim().strip_suffix('s').unwrap_or(text)) {
+        Ok(seconds) if seconds <= f64::from(SECONDS_MAX) => {
+            Ok(Duration::from_millis((seconds * 1e3).round() as u64))
+        }
+        _ => Err(format!("expected a number of seconds up to {SECONDS_MAX}, such as 20 or 0.5")),
+    }
+}
+
+pub(crate) fn positive_seconds(text: &str) -> Result<Duration, String> {
+    Some(seconds(text)?)
+        .filter(|time| !time.is_zero())
+        .ok_or_else(|| "expected at least 0.001 seconds".to_owned())
+}

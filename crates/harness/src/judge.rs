@@ -1,0 +1,76 @@
+//! Asks the checker for its verdict on a recorded history.
+
+use std::fs::File;
+use std::io::BufReader;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use synod_check::assessment::{Recording, Requirement};
+use synod_check::budget::{Budget, Watcher};
+use synod_check::formats::Reader;
+use synod_check::html;
+use synod_check::ruling::Ruling;
+
+use crate::outcome::{Validity, Verdict};
+use crate::process::interrupted;
+
+/// How long `synod test` lets the checker search for one verdict before it is unknown.
+const CHECK_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// How much memory `synod test` lets the checker's search use for one run.
+const CHECK_BYTES_MAX: usize = 512 << 20;
+
+struct Clock(Instant);
+
+impl Watcher for Clock {
+    fn now(&self) -> Duration {
+        self.0.elapsed()
+    }
+
+    fn cancelled(&self) -> bool {
+        interrupted()
+    }
+}
+
+/// Reads the history in a file.
+///
+/// # Errors
+/// If it cannot be read, or has no operations.
+pub fn read(reader: &Reader, file: &Path) -> anyhow::Result<Recording> {
+    let context = || format!("cannot read the history {}", file.display());
+    let input = BufReader::with_capacity(1 << 16, File::open(file).with_context(context)?);
+    reader.read_all(input, "history").with_context(context)?.pop().with_context(context)
+}
+
+/// Checks one requirement. The history's times must be nanoseconds since the start of the run.
+///
+/// For a violation it writes the checker's page, `history.html`, into `directory`.
+///
+/// # Errors
+/// If the page cannot be written.
+pub fn judge(recording: &Recording, requirement: Requirement, directory: &Path) -> anyhow::Result<Verdict> {
+    let clock = Clock(Instant::now());
+    let budget = Budget {
+        memory_max: CHECK_BYTES_MAX,
+        deadline: Some(CHECK_TIME_MAX),
+        watcher: &clock,
+        ..Budget::default()
+    };
+    let ruling = Ruling::of(recording, requirement, &budget);
+    let history = &recording.history;
+    let validity = match ruling.holds {
+        Some(true) => Validity::Valid,
+        Some(false) => Validity::Invalid("consistency"),
+        None => Validity::Unknown,
+    };
+    if let (Some(false), Some(report)) = (ruling.holds, &ruling.report) {
+        let page = directory.join("history.html");
+        std::fs::write(&page, html::page(history, report))
+            .with_context(|| format!("cannot write {}", page.display()))?;
+    }
+    let operations = ruling.operations.iter().map(|&i| &history.operations[i as usize]);
+    let at = operations.map(|it| if it.is_unknown() { it.invoked } else { it.completed }).max();
+    let at = at.map(|nanos| Duration::from_nanos(nanos.max(0) as u64));
+    Ok(Verdict { validity, sentence: ruling.sentence, evidence: ruling.explanation, at })
+}

@@ -1,0 +1,65 @@
+//! `synod test`: runs real processes under faults, and checks what their clients saw.
+//!
+//! A [`Subject`](campaign::Subject) is something that can be tested. It executes one [`Trial`](campaign::Trial) and
+//! returns an [`Outcome`](outcome::Outcome). Everything around that is shared:
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`args`] | the flags of all subjects |
+//! | [`schedule`] | the faults of a run, drawn from a seed or given as text |
+//! | [`process`] | child processes that cannot outlive the run |
+//! | [`judge`] | the checker's verdict on a recorded history |
+//! | [`outcome`], [`events`] | the result of a run, and the events for its page |
+//! | [`campaign`] | many seeds side by side, repetition, shrinking, reports |
+
+pub mod args;
+pub mod campaign;
+pub mod events;
+pub mod judge;
+pub mod outcome;
+mod page;
+pub mod process;
+mod report;
+pub mod schedule;
+mod shrink;
+mod store;
+
+use std::process::ExitCode;
+
+use campaign::Subject;
+
+/// Test a distributed program, in any language, under faults
+#[derive(clap::Args, Debug)]
+#[command(
+    args_override_self = true,
+    after_help = "Exit status: 0 valid, 1 invalid, 2 the test could not run, 3 unknown, 130 interrupted."
+)]
+pub struct Args {
+    #[command(flatten)]
+    common: args::Common,
+}
+
+impl Args {
+    fn subject(&self) -> anyhow::Result<Box<dyn Subject>> {
+        anyhow::bail!("nothing to test")
+    }
+}
+
+/// Runs `synod test`. It handles Ctrl-C and stops all children of this process, so call it once, from `main`.
+pub fn run(args: &Args) -> ExitCode {
+    let status = process::Supervisor::install().and_then(|_supervisor| {
+        let subject = args.subject()?;
+        campaign::run(&args.common, &*subject)
+    });
+    ExitCode::from(match status {
+        _ if process::interrupted() => {
+            eprintln!("synod test: interrupted; all nodes were stopped");
+            130
+        }
+        Ok(status) => status,
+        Err(error) => {
+            eprintln!("synod test: {error:#}");
+            2
+        }
+    })
+}

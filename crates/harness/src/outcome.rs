@@ -1,0 +1,145 @@
+//! The result of one run: the verdict, what the faults did, and the figures.
+
+use std::time::Duration;
+
+use hdrhistogram::Histogram;
+use serde_json::{Value, json};
+
+use crate::events::EventLog;
+
+/// Whether the subject behaved correctly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Validity {
+    /// It did.
+    Valid,
+    /// The run shows too little, or the checker reached a limit.
+    Unknown,
+    /// It did not. The word names the class of failure, such as `crash`; shrinking keeps to that class.
+    Invalid(&'static str),
+}
+
+/// The verdict on a run.
+#[derive(Clone, Debug)]
+pub struct Verdict {
+    /// Valid, invalid or unknown.
+    pub validity: Validity,
+    /// The reason, as one sentence without a final period.
+    pub sentence: String,
+    /// Further lines: the operations that prove it, or a node's last output.
+    pub evidence: String,
+    /// The time of the violation, on the clock of the [`EventLog`].
+    pub at: Option<Duration>,
+}
+
+impl Verdict {
+    /// A verdict without evidence or time.
+    pub fn new(validity: Validity, sentence: impl Into<String>) -> Verdict {
+        Verdict { validity, sentence: sentence.into(), evidence: String::new(), at: None }
+    }
+
+    /// Whether the run failed.
+    pub fn is_invalid(&self) -> bool {
+        matches!(self.validity, Validity::Invalid(_))
+    }
+
+    /// "Invalid: " and the sentence.
+    pub fn headline(&self) -> String {
+        let word = match self.validity {
+            Validity::Valid => "Valid",
+            Validity::Unknown => "Unknown",
+            Validity::Invalid(_) => "Invalid",
+        };
+        format!("{word}: {}", self.sentence)
+    }
+}
+
+/// A fault as it was injected.
+#[derive(Clone, Debug)]
+pub struct InjectedFault {
+    /// Its kind and shape, from [`Fault::title`](crate::schedule::Fault::title).
+    pub title: String,
+    /// The row of its node in the [`EventLog`], if it concerns one node.
+    pub row: Option<usize>,
+    /// What it hit: "n1 (sent the most)".
+    pub target: String,
+    /// Its start, on the clock of the [`EventLog`].
+    pub from: Duration,
+    /// Its end.
+    pub to: Duration,
+    /// What it did, such as "dropped 14 messages"; `None` if it had no effect.
+    pub effect: Option<String>,
+}
+
+/// A measurement of a run.
+#[derive(Clone, Debug)]
+pub struct Figure {
+    /// Its field in JSON. With spaces for underscores it is the label in the report.
+    pub name: &'static str,
+    /// Its lines in the report.
+    pub lines: Vec<String>,
+    /// Its value in JSON.
+    pub json: Value,
+}
+
+/// Everything that is reported of a run.
+pub struct Outcome {
+    /// The verdict.
+    pub verdict: Verdict,
+    /// The faults, by their start.
+    pub faults: Vec<InjectedFault>,
+    /// The measurements.
+    pub figures: Vec<Figure>,
+    /// What the user should know although it does not change the verdict.
+    pub warnings: Vec<String>,
+    /// The events for the page.
+    pub events: EventLog,
+}
+
+/// A distribution of durations.
+#[derive(Clone, Debug)]
+pub struct Latencies(Histogram<u64>);
+
+impl Default for Latencies {
+    fn default() -> Latencies {
+        Latencies(Histogram::new(3).expect("three significant digits are supported"))
+    }
+}
+
+impl Latencies {
+    const QUANTILES: [(&'static str, f64); 4] = [("median", 0.5), ("p95", 0.95), ("p99", 0.99), ("max", 1.0)];
+
+    /// Adds a duration.
+    pub fn record(&mut self, latency: Duration) {
+        // The histogram grows as needed.
+        _ = self.0.record(latency.as_micros() as u64);
+    }
+
+    /// Whether nothing was recorded.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    fn milliseconds(&self) -> [(&'static str, f64); 4] {
+        Latencies::QUANTILES.map(|(name, quantile)| (name, self.0.value_at_quantile(quantile) as f64 / 1e3))
+    }
+
+    /// "median 0.4 ms, p95 ...".
+    pub fn text(&self) -> String {
+        self.milliseconds()
+            .map(|(name, time)| format!("{name} {time:.*} ms", usize::from(time < 100.0)))
+            .join(", ")
+    }
+
+    /// The same quantiles in milliseconds; null if there are none.
+    pub fn json(&self) -> Value {
+        match self.is_empty() {
+            true => Value::Null,
+            false => self.milliseconds().into_iter().map(|(name, time)| (name, json!(time))).collect(),
+        }
+    }
+}
+
+/// "1 message", "2 messages".
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

@@ -1,0 +1,150 @@
+//! Formats the outcome of a run as text and as JSON, and the command that replays it.
+
+use std::fmt::Write as _;
+
+use serde_json::{Value, json};
+
+use crate::campaign::Trial;
+use crate::outcome::{InjectedFault, Outcome, Validity};
+
+/// The most faults that `synod test` lists in the terminal. `results.json` has all.
+const LISTED_FAULTS_MAX: usize = 20;
+
+/// Flags that choose the runs, and whether each has a value. The replay command sets its own.
+const RUN_FLAGS: [(&str, bool); 10] = [
+    ("--seed", true),
+    ("--seeds", true),
+    ("--test-count", true),
+    ("--repeat", true),
+    ("--schedule", true),
+    ("--nemesis", true),
+    ("--nemesis-interval", true),
+    ("--time-limit", true),
+    ("--keep-going", false),
+    ("--shrink", false),
+];
+
+/// "stable_latency" becomes "Stable latency".
+pub(crate) fn label(name: &str) -> String {
+    let mut label = name.replace('_', " ");
+    label[..1].make_ascii_uppercase();
+    label
+}
+
+pub(crate) fn fault_line(fault: &InjectedFault) -> String {
+    let (from, to) = (fault.from.as_secs_f64(), fault.to.as_secs_f64());
+    let effect = fault.effect.as_deref().unwrap_or("no effect");
+    format!("{from:.2} to {to:.2} s, {} of {}: {effect}", fault.title, fault.target)
+}
+
+/// The figures, the faults and the warnings, and last the verdict.
+pub(crate) fn text(outcome: &Outcome) -> String {
+    let mut out = String::new();
+    let mut section = |label: &str, lines: &[String]| {
+        for (number, line) in lines.iter().enumerate() {
+            _ = writeln!(out, "{:<16}{line}", if number == 0 { label } else { "" });
+        }
+    };
+    for figure in &outcome.figures {
+        section(&label(figure.name), &figure.lines);
+    }
+    let faults = &outcome.faults;
+    if !faults.is_empty() {
+        let effective = faults.iter().filter(|fault| fault.effect.is_some()).count();
+        let mut lines = vec![format!("{effective} of {} had an effect", faults.len())];
+        lines.extend(faults.iter().take(LISTED_FAULTS_MAX).map(fault_line));
+        if faults.len() > LISTED_FAULTS_MAX {
+            lines.push(format!("and {} more, see results.json", faults.len() - LISTED_FAULTS_MAX));
+        }
+        section("Faults", &lines);
+    }
+    section("Warning", &outcome.warnings);
+    _ = writeln!(out, "\n{}", outcome.verdict.headline());
+    for line in outcome.verdict.evidence.lines() {
+        _ = writeln!(out, "  {line}");
+    }
+    out
+}
+
+/// The contents of `results.json`.
+pub(crate) fn json(trial: &Trial, outcome: &Outcome, replay: &str) -> Value {
+    let fault = |fault: &InjectedFault| {
+        let (from, to) = (fault.from.as_secs_f64(), fault.to.as_secs_f64());
+        json!({"fault": fault.title, "target": fault.target, "from": from, "to": to, "effect": fault.effect})
+    };
+    let (valid, failure) = match outcome.verdict.validity {
+        Validity::Valid => (Some(true), None),
+        Validity::Unknown => (None, None),
+        Validity::Invalid(class) => (Some(false), Some(class)),
+    };
+    let mut out = json!({
+        "valid": valid,
+        "failure": failure,
+        "verdict": outcome.verdict.sentence,
+        "evidence": outcome.verdict.evidence,
+        "seed": trial.seed,
+        "schedule": trial.schedule.to_string(),
+        "faults": outcome.faults.iter().map(fault).collect::<Vec<_>>(),
+        "warnings": outcome.warnings,
+        "directory": trial.directory.to_string_lossy(),
+        "replay": replay,
+    });
+    for figure in &outcome.figures {
+        out[figure.name] = figure.json.clone();
+    }
+    out
+}
+
+/// The user's command line, changed to run this trial `repeat` times.
+pub(crate) fn replay_command(words: &[String], trial: &Trial, repeat: usize) -> String {
+    let (flags, program_args) =
+        words.split_at(words.iter().position(|word| word == "--").unwrap_or(words.len()));
+    let mut kept = Vec::new();
+    let mut flags = flags.iter();
+    while let Some(word) = flags.next() {
+        let name = word.split('=').next().unwrap_or_default();
+        match RUN_FLAGS.iter().find(|(flag, _)| *flag == name) {
+            Some((_, true)) if name == word => _ = flags.next(),
+            Some(_) => {}
+            None => kept.push(quoted(word)),
+        }
+    }
+    let (seconds, schedule) =
+        (trial.time_limit.as_millis() as f64 / 1e3, quoted(&trial.schedule.to_string()));
+    kept.push(format!(
+        "--time-limit {seconds} --seed {} --schedule {schedule} --repeat {repeat}",
+        trial.seed
+    ));
+    kept.extend(program_args.iter().map(|word| quoted(word)));
+    kept.join(" ")
+}
+
+/// A word as a POSIX shell reads it.
+fn quoted(word: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@+,=".contains(letter);
+    match !word.is_empty() && word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    /// The replay command replaces the flags that choose runs, and keeps all other words, quoted.
+    #[test]
+    fn replay_keeps_the_rest_of_the_command() {
+        let words = "synod|test|--seeds|9|--bin|my node's|--nemesis=kill|--shrink|--rate|5|--|--seed|1";
+        let words: Vec<String> = words.split('|').map(str::to_owned).collect();
+        let schedule = "kill@1+0.25:ack".parse().unwrap();
+        let trial =
+            Trial { seed: 7, schedule, time_limit: Duration::from_millis(2500), directory: "".into() };
+        assert_eq!(
+            replay_command(&words, &trial, 5),
+            r"synod test --bin 'my node'\''s' --rate 5 --time-limit 2.5 --seed 7 --schedule kill@1+0.25:ack --repeat 5 -- --seed 1"
+        );
+    }
+}
