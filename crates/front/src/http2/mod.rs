@@ -15,6 +15,7 @@
 //! | `upload` | request bodies that are read piece by piece |
 //! | `output` | outbound frames, and header compression |
 //! | `buffer` | frames that wait for the socket, and writing them |
+//! | `closing` | closing without a reset |
 //!
 //! *Unary gRPC calls*, most of the traffic, take the fast path. The message is copied out of the read buffer, the
 //! connection polls the service's future (a put has none: its outcome arrives through
@@ -29,6 +30,7 @@
 
 mod answers;
 mod buffer;
+mod closing;
 mod connection;
 mod control;
 pub(crate) mod fuzzing;
@@ -59,6 +61,7 @@ use http_body::{Body as HttpBody, Frame};
 use synod_api::Method;
 use tokio::sync::watch;
 
+use self::closing::{Closing, LINGER_MAX};
 use self::connection::{Connection, Fault, Job};
 use self::reads::Reads;
 use self::request::{Call, Heads};
@@ -129,13 +132,22 @@ pub(crate) async fn serve<B: Backend>(
         routed: FuturesUnordered::new(),
         bodies: FuturesUnordered::new(),
         asked: false,
+        closing: Closing::default(),
         tick: tokio::time::interval_at(tokio::time::Instant::now() + TICK, TICK),
     };
     let stopped = async { drop(stopping.wait_for(|stop| *stop).await) };
-    let Some(socket) = driver.run_until(socket, pin!(stopped)).await? else { return Ok(()) };
-    driver.connection.retire();
-    // Calls still in flight after this are cut off.
-    driver.run_until(socket, pin!(tokio::time::sleep(limits.drain))).await.map(drop)
+    let mut socket = driver.run_until(socket, pin!(stopped)).await?;
+    let is_stopping = !driver.is_done();
+    let deadline = tokio::time::Instant::now() + if is_stopping { limits.drain } else { LINGER_MAX };
+    if is_stopping {
+        driver.connection.retire();
+        // Calls still in flight after this are cut off.
+        socket = driver.run_until(socket, pin!(tokio::time::sleep_until(deadline))).await?;
+    }
+    let (outcome, closing) = (driver.connection.outcome(), driver.closing);
+    drop(driver);
+    closing.close(socket, deadline).await;
+    outcome
 }
 
 /// Handles a call on the fast path.
@@ -166,7 +178,8 @@ async fn carry_out<B: Backend>(
 
 /// Why a connection is no longer polled.
 enum Pause {
-    Closed,
+    /// Everything is written, and nothing more will be.
+    Done,
     /// It needs its socket for a write in the background.
     LongWrite,
 }
@@ -186,6 +199,7 @@ struct Driver<'a, B, C, F> {
     bodies: FuturesUnordered<Abortable<NextFrame>>,
     /// Whether there are bodies that have not been polled yet.
     asked: bool,
+    closing: Closing,
     tick: tokio::time::Interval,
 }
 
@@ -195,25 +209,25 @@ where
     C: Fn(u32, Call, Option<Admitted<'a>>, Bytes) -> F,
     F: Future<Output = Answer>,
 {
-    /// Serves the connection until `end`; returns the socket, unless the connection has closed before.
+    /// Serves the connection until it is done, or until `end`; returns the socket.
     async fn run_until<S: Stream>(
         &mut self,
         mut socket: S,
         mut end: Pin<&mut impl Future<Output = ()>>,
-    ) -> Result<Option<S>, Fault> {
+    ) -> Result<S, Fault> {
         loop {
             let pause = tokio::select! {
                 biased;
                 pause = poll_fn(|context| self.poll(&mut socket, context)) => pause?,
-                () = &mut end => return Ok(Some(socket)),
+                () = &mut end => return Ok(socket),
             };
             match pause {
-                Pause::Closed => return Ok(None),
+                Pause::Done => return Ok(socket),
                 Pause::LongWrite => socket = self.connection.buffer().write_in_background(socket).await?,
             }
             // A connection that always has a long write is never pending above.
             if poll_once(&mut end).await.is_some() {
-                return Ok(Some(socket));
+                return Ok(socket);
             }
         }
     }
@@ -235,13 +249,14 @@ where
             self.connection.give_back_windows();
             self.carry_events(context);
             self.pump();
+            self.closing.note_write(self.connection.buffer().len());
             if self.connection.buffer().is_long() {
                 return Poll::Ready(Ok(Pause::LongWrite));
             }
             // While the peer does not read, this is pending; other events still wake the task.
             let flushed = self.connection.buffer().poll_flush(socket, context)?;
             if self.connection.is_finished() && self.running() == 0 {
-                return flushed.map(|()| self.connection.outcome().map(|()| Pause::Closed));
+                return flushed.map(|()| Ok(Pause::Done));
             }
             if late || begun >= BEGUN_MAX || (flushed.is_ready() && !self.connection.ready.is_empty()) {
                 break;
@@ -348,6 +363,12 @@ where
                 self.calls.push((self.call)(stream, call, admitted, Bytes::copy_from_slice(&body)));
             }
         }
+    }
+
+    /// Whether the connection has ended, and all its output is written.
+    fn is_done(&mut self) -> bool {
+        let is_flushed = self.connection.buffer().len() == 0 && !self.connection.buffer().is_stuck();
+        is_flushed && self.connection.is_finished() && self.running() == 0
     }
 
     /// Calls on the fast path in flight, including those whose stream was reset.

@@ -14,12 +14,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::calls::put;
-use crate::client::{Grpc, framed, send, soon};
+use crate::client::{Grpc, PATIENCE, framed, send, soon};
 use crate::fake::Served;
 
 async fn still_serves(served: &Served) {
     let grpc = Grpc::connect(served.address).await;
     let _: pb::PutResponse = grpc.call(Method::Put, &put("alive", "yes")).await.one();
+}
+
+/// A server that does not cut off calls at shutdown, however slow the machine is.
+async fn patient_server() -> Served {
+    let limits = ConnectionLimits { drain: PATIENCE, ..ConnectionLimits::default() };
+    Served::within(Options::default(), Access::new(vec![], vec![]), limits).await
 }
 
 /// Truncated, compressed, repeated, missing, invalid and too long messages are refused.
@@ -200,7 +206,8 @@ async fn graceful_shutdown() {
 /// Long values, which are written in the background, arrive whole; so do those that a shutdown finds under way.
 #[tokio::test]
 async fn long_values_arrive_whole() {
-    let (served, grpc) = Grpc::start().await;
+    let served = patient_server().await;
+    let grpc = Grpc::connect(served.address).await;
     let read_again_and_again = async |number: u8| {
         let key = Bytes::from(vec![b'k', number]);
         let value: Bytes = (0..1_500_000u32).map(|at| (at % 251) as u8 ^ number).collect();
@@ -230,6 +237,36 @@ async fn long_values_arrive_whole() {
         assert_eq!(call.end().await.one::<pb::RangeResponse>().kvs[0].value.len(), 1_500_000);
     }
     drop(grpc);
+    soon(served.listening).await.unwrap();
+}
+
+/// A client that has sent more than the server read gets the GOAWAY for its error, then the end of the stream and no
+/// reset.
+#[tokio::test]
+async fn an_error_closes_without_a_reset() {
+    let served = Served::start().await;
+    let mut out = BytesMut::from(frame::PREFACE.as_slice());
+    frame::put_settings(&mut out, &[]);
+    frame::put_head(&mut out, 0, kind::PUSH_PROMISE, 0, 1);
+    out.resize(100_000, 0);
+    let mut socket = TcpStream::connect(served.address).await.unwrap();
+    socket.write_all(&out).await.unwrap();
+    let mut received = Vec::new();
+    soon(socket.read_to_end(&mut received)).await.unwrap();
+    assert!(received.ends_with(b"clients do not push"));
+}
+
+/// A client that neither reads nor closes does not hold up a shutdown for the drain time.
+#[tokio::test]
+async fn idle_clients_do_not_delay_a_shutdown() {
+    let limits = ConnectionLimits { drain: PATIENCE * 10, ..ConnectionLimits::default() };
+    let served = Served::within(Options::default(), Access::new(vec![], vec![]), limits).await;
+    let mut out = BytesMut::from(frame::PREFACE.as_slice());
+    frame::put_settings(&mut out, &[]);
+    let mut idle = TcpStream::connect(served.address).await.unwrap();
+    idle.write_all(&out).await.unwrap();
+    soon(idle.read_u8()).await.unwrap();
+    served.stop();
     soon(served.listening).await.unwrap();
 }
 
