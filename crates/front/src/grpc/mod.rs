@@ -203,7 +203,7 @@ impl<T: Upload> Frames<T> {
             if let Some(message) = self.deframer.next()? {
                 return Ok(Some(message));
             }
-            self.share.set(self.deframer.unfinished())?;
+            self.share.set(self.deframer.allocated())?;
             match self.body.frame().await {
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {

@@ -103,11 +103,13 @@ async fn unary<B: Backend>(
     body_max: usize,
 ) -> Result<Body, Status> {
     let calling = async {
-        let text =
-            tokio::time::timeout(BODY_TIMEOUT, read(body, body_max, service.requests_budget().share())).await;
+        let mut share = service.requests_budget().share();
+        let text = tokio::time::timeout(BODY_TIMEOUT, read(body, body_max, &mut share)).await;
         let text =
             text.map_err(|_| Status::new(Code::DeadlineExceeded, "the request did not arrive in time"))??;
         let message = run_if_large(text.len(), move || json::to_protobuf(&text, method.input())).await??;
+        // The text counts until it is parsed, which may have to wait for a thread.
+        drop(share);
         service.unary(method, metadata, message).await
     };
     let payload = match metadata.timeout {
@@ -158,21 +160,27 @@ fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> impl Iterator<Ite
 }
 
 /// Reads the complete body, up to `body_max` bytes.
-async fn read(mut body: impl Upload, body_max: usize, mut share: Share) -> Result<Vec<u8>, Status> {
+async fn read(mut body: impl Upload, body_max: usize, share: &mut Share) -> Result<Vec<u8>, Status> {
     let announced = http_body::Body::size_hint(&body).lower();
     if announced > body_max as u64 {
         return Err(json::too_large(usize::try_from(announced).unwrap_or(usize::MAX), body_max));
     }
     // Memory is allocated for the data received, not for the announced length.
     let mut text = Vec::new();
+    let whole = if announced > 0 { announced as usize } else { body_max };
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|_| Status::new(Code::Canceled, "the client went away"))?;
         if let Ok(data) = frame.into_data() {
-            if text.len() + data.len() > body_max {
-                return Err(json::too_large(text.len() + data.len(), body_max));
+            let needed = text.len() + data.len();
+            if needed > body_max {
+                return Err(json::too_large(needed, body_max));
+            }
+            if needed > text.capacity() {
+                let capacity = (text.capacity() * 2).min(whole).max(needed);
+                share.set(capacity)?;
+                text.reserve_exact(capacity - text.len());
             }
             text.extend_from_slice(&data);
-            share.set(text.len())?;
         }
     }
     Ok(text)
@@ -262,7 +270,7 @@ impl<T: Upload> JsonSource<T> {
                 self.reading = Some(run_short(move || json::to_protobuf(&object, descriptor)));
                 continue;
             }
-            self.share.set(self.objects.unfinished())?;
+            self.share.set(self.objects.allocated())?;
             match self.body.frame().await {
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {

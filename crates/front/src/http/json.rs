@@ -92,6 +92,8 @@ pub(super) struct Objects {
     held: BytesMut,
     /// The number of bytes of `held` already scanned.
     seen: usize,
+    /// Whether `held` is the end of a larger allocation.
+    is_remainder: bool,
     depth: usize,
     in_string: bool,
     escaped: bool,
@@ -101,7 +103,15 @@ pub(super) struct Objects {
 impl Objects {
     /// A splitter that refuses objects longer than `object_max`.
     pub(super) fn new(object_max: usize) -> Objects {
-        Objects { held: BytesMut::new(), seen: 0, depth: 0, in_string: false, escaped: false, object_max }
+        Objects {
+            held: BytesMut::new(),
+            seen: 0,
+            is_remainder: false,
+            depth: 0,
+            in_string: false,
+            escaped: false,
+            object_max,
+        }
     }
 
     /// Adds received data.
@@ -129,7 +139,7 @@ impl Objects {
                 b'{' | b'[' if self.depth > 0 || byte == b'{' => self.depth += 1,
                 _ if self.depth == 0 && byte.is_ascii_whitespace() => {
                     self.held.advance(self.seen);
-                    self.seen = 0;
+                    (self.seen, self.is_remainder) = (0, true);
                 }
                 _ if self.depth == 0 => {
                     return Err(Status::new(Code::InvalidArgument, "expected a JSON object"));
@@ -138,7 +148,7 @@ impl Objects {
                     self.depth -= 1;
                     if self.depth == 0 {
                         let object = self.held.split_to(self.seen).freeze();
-                        self.seen = 0;
+                        (self.seen, self.is_remainder) = (0, true);
                         return self.bounded(object.len()).map(|()| Some(object));
                     }
                 }
@@ -146,12 +156,21 @@ impl Objects {
                 _ => {}
             }
         }
+        if std::mem::take(&mut self.is_remainder) {
+            // Frees the memory of the objects before it.
+            self.held = BytesMut::from(&self.held[..]);
+        }
         self.bounded(self.held.len()).map(|()| None)
     }
 
     /// The buffered bytes of an incomplete object.
     pub(super) fn unfinished(&self) -> usize {
         self.held.len()
+    }
+
+    /// The memory for an incomplete object.
+    pub(super) fn allocated(&self) -> usize {
+        self.held.capacity()
     }
 
     fn bounded(&self, length: usize) -> Result<(), Status> {
@@ -255,7 +274,7 @@ mod tests {
                 }
             }
             assert_eq!(out, [&br#"{"a":"}\"{"}"#[..], br#"{"b":[{"c":1},[]]}"#, b"{}"], "pieces of {size}");
-            assert_eq!(objects.unfinished(), 0);
+            assert_eq!((objects.unfinished(), objects.allocated()), (0, 0));
         }
     }
 
