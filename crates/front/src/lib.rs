@@ -6,6 +6,7 @@
 //! | module | what |
 //! |---|---|
 //! | [`listener`] | connections: HTTP/2 or HTTP/1.1, with their limits |
+//! | [`descriptors`] | how many connections each kind of port may have |
 //! | [`tls`] | TLS for those connections |
 //! | `http2` | an HTTP/2 connection and its streams |
 //! | [`http`] | routes: gRPC, the JSON gateway, health and metrics pages |
@@ -25,6 +26,7 @@ pub mod body;
 pub mod call;
 pub mod contract;
 pub mod convert;
+pub mod descriptors;
 pub mod fuzzing;
 pub mod grpc;
 pub mod http;

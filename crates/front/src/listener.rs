@@ -8,8 +8,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,7 +27,8 @@ use tokio_util::either::Either;
 use crate::backend::Backend;
 use crate::call::admission::Client;
 use crate::call::stream::poll_once;
-use crate::http::{Front, route};
+use crate::descriptors::PortKind;
+use crate::http::{Front, Scope, route};
 use crate::tls::{self, PlainText, Stream, TlsPort};
 
 /// The pause after a failed `accept`: usually the process is out of file descriptors, and a retry at once would spin.
@@ -45,6 +45,10 @@ const ASKING: Duration = Duration::from_secs(10);
 /// response holds memory. HTTP/2 has timeouts for its own streams.
 #[cfg(target_os = "linux")]
 const UNTAKEN: Duration = Duration::from_secs(600);
+
+/// Bytes of one read from an HTTP/1 connection. hyper doubles its buffer whenever a read fills it, up to 400 KiB, and
+/// the memory budget for incomplete requests does not count that buffer.
+const HTTP1_READ_MAX: usize = 16_000;
 
 /// Connections that wait to be accepted (the listen backlog).
 const BACKLOG: i32 = 1024;
@@ -150,15 +154,17 @@ pub async fn serve_listener<B: Backend>(
     mut stopping: watch::Receiver<bool>,
 ) {
     let Port { listener, tls, plain } = port.into();
-    let open = Arc::new(AtomicUsize::new(0));
+    let kind = if front.scope == Scope::Metrics { PortKind::Metrics } else { PortKind::Client };
     let mut connections = tokio::task::JoinSet::new();
     let serving = stopping.clone();
-    let serve = |connections: &mut tokio::task::JoinSet<()>, stream: Accepted, peer| {
-        let count = Counted::new(&open);
+    let serve = |connections: &mut tokio::task::JoinSet<()>, stream: Accepted, peer: String| {
+        while connections.try_join_next().is_some() {}
+        let Some(slot) = kind.admit(&peer, connections.len(), front.limits.connections_max) else { return };
+        let client = Client::connected();
         let (front, tls, stopping) = (front.clone(), tls.clone(), serving.clone());
         connections.spawn(async move {
             serve_connection(&front, tls, plain, stream, peer, stopping).await;
-            drop(count);
+            drop((slot, client));
         });
     };
     loop {
@@ -168,7 +174,6 @@ pub async fn serve_listener<B: Backend>(
             Some(_) = connections.join_next() => continue,
         };
         match accepted {
-            Ok((stream, _)) if open.load(Ordering::Relaxed) >= front.limits.connections_max => drop(stream),
             Ok((stream, peer)) => serve(&mut connections, stream, peer),
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
@@ -325,23 +330,7 @@ async fn serve_http1<B: Backend>(
     Ok(())
 }
 
-/// Counts an open connection until it is dropped, of this listener and of all.
-struct Counted(Arc<AtomicUsize>, Client);
-
-impl Counted {
-    fn new(open: &Arc<AtomicUsize>) -> Counted {
-        open.fetch_add(1, Ordering::Relaxed);
-        Counted(open.clone(), Client::connected())
-    }
-}
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-/// A stream whose first bytes were read already.
+/// An HTTP/1 stream whose first bytes were read already.
 struct Begun<S> {
     said: Bytes,
     stream: S,
@@ -354,7 +343,12 @@ impl<S: Stream> AsyncRead for Begun<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.said.is_empty() {
-            return Pin::new(&mut self.stream).poll_read(context, buffer);
+            let mut part =
+                ReadBuf::new(buffer.initialize_unfilled_to(buffer.remaining().min(HTTP1_READ_MAX)));
+            ready!(Pin::new(&mut self.stream).poll_read(context, &mut part))?;
+            let read = part.filled().len();
+            buffer.advance(read);
+            return Poll::Ready(Ok(()));
         }
         let now = self.said.len().min(buffer.remaining());
         buffer.put_slice(&self.said.split_to(now));

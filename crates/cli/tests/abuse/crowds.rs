@@ -23,10 +23,10 @@ const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const WIDE: u32 = 0x7fff_ffff - 65_535;
 
 /// The number of connections to test: ten thousand, or what the limit of file descriptors allows.
-fn connections_allowed() -> usize {
+pub(crate) fn connections_allowed() -> usize {
     let limit = getrlimit(Resource::Nofile);
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
-    let allowed = limit.maximum.unwrap_or(u64::MAX).saturating_sub(500);
+    let allowed = limit.maximum.unwrap_or(u64::MAX) / 10 * 7;
     usize::try_from(allowed).unwrap_or(usize::MAX).min(10_000)
 }
 

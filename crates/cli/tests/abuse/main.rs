@@ -3,7 +3,8 @@
 //!
 //! `frames` has the attacks of a single HTTP/2 client (resets, floods, bombs, windows, invalid streams), `crowds` those
 //! of many (connections, watchers that never read, large ranges). Memory is the kernel's peak value of the process, so
-//! that no short peak is missed. `secrets` checks what a client learns without a login.
+//! that no short peak is missed. `resources` has the limits of file descriptors and of incomplete requests. `secrets`
+//! checks what a client learns without a login.
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -11,5 +12,7 @@ mod common;
 mod crowds;
 mod frames;
 mod good;
+#[cfg(target_os = "linux")]
+mod resources;
 mod secrets;
 mod wire;

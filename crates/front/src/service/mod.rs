@@ -395,6 +395,7 @@ impl<B: Backend> Service<B> {
         })
         .await
         .map_err(failed)?;
+        crate::descriptors::write_metrics(&mut page);
         self.write_metrics(&mut page);
         Ok(page.into_text())
     }

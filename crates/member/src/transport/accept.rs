@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use synod_core::{NodeId, Wire};
+use synod_front::descriptors::PortKind;
 use synod_front::listener::Accepted;
 use synod_front::values::Address;
 use synod_tls::socket::Socket;
@@ -28,7 +29,6 @@ pub(super) async fn run(port: PeerListener, shared: Arc<Shared>) {
     let PeerListener { listener, is_tls } = port;
     let mut connections = JoinSet::new();
     loop {
-        while connections.try_join_next().is_some() {}
         let (stream, address) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -38,15 +38,14 @@ pub(super) async fn run(port: PeerListener, shared: Arc<Shared>) {
                 continue;
             }
         };
-        if connections.len() >= CONNECTIONS_MAX {
-            tracing::warn!(%address, max = CONNECTIONS_MAX, "too many connections on the peer port");
-            continue;
-        }
+        while connections.try_join_next().is_some() {}
+        let Some(slot) = PortKind::Peer.admit(&address, connections.len(), CONNECTIONS_MAX) else { continue };
         let shared = shared.clone();
         connections.spawn(async move {
             if let Err(error) = secure(stream, is_tls, &address, &shared).await {
                 tracing::warn!(%address, %error, "a connection on the peer port ended");
             }
+            drop(slot);
         });
     }
 }
