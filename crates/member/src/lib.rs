@@ -25,6 +25,8 @@ mod folder;
 mod identity;
 mod layout;
 mod member;
+#[cfg(feature = "mutants")]
+mod mutant;
 mod node;
 mod open;
 pub mod protocol;

@@ -84,7 +84,10 @@ pub(crate) fn options_of<P: Served>(
         founding: &membership.founders,
         zero: since_1970.saturating_sub(Duration::from_nanos(now.0)),
     };
-    P::options(&told).map_err(|wrong| MemberError::Options(wrong.to_string()))
+    let options = P::options(&told).map_err(|wrong| MemberError::Options(wrong.to_string()))?;
+    #[cfg(feature = "mutants")]
+    let options = crate::mutant::activate::<P>(&settings.mutant, options)?;
+    Ok(options)
 }
 
 /// The decoded records of the log and their snapshot.

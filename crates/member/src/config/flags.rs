@@ -246,9 +246,15 @@ const TWIN_SWITCHES: &[Flag] = twins! {
     "enable-distributed-tracing"
 };
 
+/// The flags that a build for production lacks.
+const FOR_TESTS: &[Flag] = &[
+    #[cfg(feature = "mutants")]
+    crate::mutant::FLAG,
+];
+
 /// All flags with an effect, in the order of `--help`.
 pub(crate) fn honoured() -> impl Iterator<Item = &'static Flag> {
-    HONOURED.iter()
+    HONOURED.iter().chain(FOR_TESTS)
 }
 
 /// The flag with this name.

@@ -51,6 +51,9 @@ pub struct Settings {
     pub logging: Logging,
     /// Remarks about the flags, for the log.
     pub remarks: Vec<String>,
+    /// The name of the planted bug to run with, or empty.
+    #[cfg(feature = "mutants")]
+    pub mutant: String,
 }
 
 /// Heartbeats and elections.
@@ -106,6 +109,8 @@ impl Settings {
             logging: Logging::read(values)?,
             force_new_cluster: values.boolean("force-new-cluster")?,
             wal_dir: values.path("wal-dir"),
+            #[cfg(feature = "mutants")]
+            mutant: values.get("mutant").to_owned(),
             name,
             data_dir,
             founding,
