@@ -97,6 +97,15 @@ year protocol="raft" days="365":
 mutants protocol="raft":
     cargo run --release -p synod-cli --features mutants -- simulate mutants --protocol {{protocol}} --into docs/simulator/mutants-{{protocol}}.md
 
+# Real members under kills, pauses, partitions and membership changes (docs/test-cluster.md): `just test-cluster /usr/bin/etcd --seeds 10`.
+test-cluster program="target/release/synod" *flags:
+    cargo run --release -- test --cluster {{program}} --store target/store {{flags}}
+
+# The same with a planted bug in every member; the recipe succeeds if the test fails.
+test-cluster-mutant mutant="reads-before-applied":
+    cargo build -p synod-cli --features mutants
+    target/debug/synod test --cluster target/debug/synod --store target/store --time-limit 20 --seed 1 --seeds 10 -- --mutant={{mutant}}; test $? = 1
+
 # Figure 16 of the Raft paper, and what partial connectivity does (docs/papers/); before them the Byzantine generals.
 papers: generals
     cargo run --release -- simulate papers
@@ -175,7 +184,7 @@ kube *flags:
 family:
     cargo run --release -- bench family --markdown target/family.md
 
-# What textbooks say of consensus, measured, a page for each claim (docs/claims/); the last three need root, for members in network namespaces. `just claims ETCD` puts a real etcd beside them.
+# What textbooks say of consensus, measured, a page for each claim (docs/claims/). `just claims ETCD` puts a real etcd beside them.
 claims etcd="":
     mkdir -p docs/claims
     cargo run --release -- cap --into docs/claims/cap.md

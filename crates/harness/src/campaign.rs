@@ -33,6 +33,23 @@ pub trait Subject: Sync {
     /// The faults that it can inject.
     fn fault_kinds(&self) -> &[FaultKind];
 
+    /// The faults of a run without `--nemesis`.
+    fn default_nemesis(&self) -> Nemesis {
+        Nemesis::None
+    }
+
+    /// The faults of a seed. `interval` is `--nemesis-interval`.
+    fn draw(
+        &self,
+        seed: u64,
+        kinds: &[FaultKind],
+        interval: Option<Duration>,
+        time_limit: Duration,
+    ) -> Schedule {
+        let interval = interval.unwrap_or((time_limit / 5).min(Duration::from_secs(10)));
+        Schedule::draw(seed, kinds, interval, time_limit)
+    }
+
     /// How many runs share the machine by default. Nodes mostly wait, so a core has room for many.
     fn jobs(&self, cores: usize) -> usize {
         (16 * cores / self.nodes().len().max(1)).clamp(1, 8 * cores)
@@ -106,7 +123,7 @@ pub(crate) fn run(args: &Common, subject: &dyn Subject) -> anyhow::Result<u8> {
 fn fault_kinds(args: &Common, subject: &dyn Subject) -> anyhow::Result<Vec<FaultKind>> {
     let supported = subject.fault_kinds();
     let mut kinds = Vec::new();
-    for nemesis in &args.nemesis {
+    for nemesis in args.nemesis.iter().chain(args.nemesis.is_empty().then_some(&subject.default_nemesis())) {
         match nemesis {
             Nemesis::None => {}
             Nemesis::All => kinds.extend(supported),
@@ -166,10 +183,9 @@ impl Campaign<'_> {
         let first = args.seed.unwrap_or_else(random_seed);
         let count = args.seeds.or(args.test_count).or(args.repeat).unwrap_or(1);
         let jobs = if args.test_count.is_some() { args.jobs.unwrap_or(1) } else { self.jobs }.min(count);
-        let interval = args.nemesis_interval.unwrap_or((args.time_limit / 5).min(Duration::from_secs(10)));
         let trials = (0..count as u64).map(|number| {
             let seed = if args.repeat.is_some() { first } else { first.wrapping_add(number) };
-            let drawn = || Schedule::draw(seed, kinds, interval, args.time_limit);
+            let drawn = || self.subject.draw(seed, kinds, args.nemesis_interval, args.time_limit);
             let schedule = args.schedule.clone().unwrap_or_else(drawn);
             Trial { seed, schedule, time_limit: args.time_limit, directory: PathBuf::new() }
         });

@@ -11,9 +11,11 @@
 //! | [`judge`] | the checker's verdict on a recorded history |
 //! | [`outcome`], [`events`] | the result of a run, and the events for its page |
 //! | [`campaign`] | many seeds side by side, repetition, shrinking, reports |
+//! | [`cluster`] | the subject of `--cluster`: real members of Synod or etcd |
 
 pub mod args;
 pub mod campaign;
+pub mod cluster;
 pub mod events;
 pub mod judge;
 pub mod outcome;
@@ -37,10 +39,27 @@ use campaign::Subject;
 pub struct Args {
     #[command(flatten)]
     common: args::Common,
+    #[command(flatten)]
+    cluster: cluster::Args,
+    /// What the clients do; with --cluster, one or more of register, watch, lease, lock
+    #[arg(long, short, value_name = "NAME", help_heading = "Load")]
+    workload: Option<String>,
+    /// Arguments for the program under test
+    #[arg(last = true, value_name = "ARGS")]
+    program_args: Vec<String>,
 }
 
 impl Args {
     fn subject(&self) -> anyhow::Result<Box<dyn Subject>> {
+        if let Some(program) = &self.cluster.cluster {
+            let workloads = self.workload.as_deref().unwrap_or_default();
+            return Ok(Box::new(cluster::ClusterTest::new(
+                program,
+                workloads,
+                &self.program_args,
+                &self.common,
+            )?));
+        }
         anyhow::bail!("nothing to test")
     }
 }

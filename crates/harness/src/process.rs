@@ -79,13 +79,17 @@ impl Drop for ProcessGroup {
 }
 
 /// Turns Ctrl-C into [`interrupted`], and kills all adopted descendants when it is dropped.
-pub(crate) struct Supervisor {
+pub struct Supervisor {
     /// Children that a shell left to this process with `exec`. They are not ours to stop.
     inherited: Vec<Pid>,
 }
 
 impl Supervisor {
-    pub(crate) fn install() -> anyhow::Result<Supervisor> {
+    /// Installs the signal handlers.
+    ///
+    /// # Errors
+    /// If the system refuses them.
+    pub fn install() -> anyhow::Result<Supervisor> {
         for signal in [SIGINT, SIGTERM, SIGHUP] {
             signal_hook::flag::register(signal, Arc::clone(&INTERRUPTED)).context("cannot handle signals")?;
         }

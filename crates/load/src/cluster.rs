@@ -138,16 +138,17 @@ impl Member {
 }
 
 /// Creates each member's folder, with its secret key and all public keys.
-fn make_keys(contender: &Contender, count: usize, folder: &Path) -> Result<()> {
+///
+/// # Errors
+/// If the program's `keygen` fails, or the files cannot be written.
+pub fn make_keys(contender: &Contender, names: &[String], folder: &Path) -> Result<()> {
     let made = folder.join("keys");
-    let names: Vec<String> = (0..count).map(|i| format!("m{i}")).collect();
-    let keygen =
-        Command::new(&contender.program).arg("keygen").args(&names).arg("--into").arg(&made).output();
+    let keygen = Command::new(&contender.program).arg("keygen").args(names).arg("--into").arg(&made).output();
     let keygen = keygen.with_context(|| format!("cannot run {}", contender.program.display()))?;
     if !keygen.status.success() {
         bail!("no keys: {}", String::from_utf8_lossy(&keygen.stderr));
     }
-    for name in &names {
+    for name in names {
         let own = folder.join(name);
         fs::DirBuilder::new().mode(0o700).create(&own)?;
         fs::copy(made.join(format!("{name}.key")), own.join("pbft.key"))?;
@@ -213,7 +214,8 @@ impl Cluster {
             tls::register(&addresses, "127.0.0.1", &Arc::new(files.open()?));
         }
         if contender.needs_keys {
-            make_keys(contender, count, folder.path())?;
+            let names: Vec<String> = (0..count).map(|i| format!("m{i}")).collect();
+            make_keys(contender, &names, folder.path())?;
         }
         let mut cluster = Cluster { folder, members };
         for at in 0..count {

@@ -1,0 +1,110 @@
+//! Replaces a member, as an operator would: removes it, adds a new one, starts that, and promotes it.
+//!
+//! Other faults continue meanwhile, so any call can fail or time out. Each step reads the member list, and repeats its
+//! request until the list shows the result.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::Result;
+use parking_lot::Mutex;
+use prost::Message;
+use synod_api::{Method, etcdserverpb as pb};
+
+use super::client::{Client, Failure};
+use super::members::{Cluster, Role};
+use super::requests::get;
+
+const LIST_TIMEOUT: Duration = Duration::from_secs(1);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY: Duration = Duration::from_millis(50);
+
+/// How the new member joins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Entry {
+    Voter,
+    Learner,
+}
+
+/// One replacement in progress.
+pub(super) struct Replacement<'a> {
+    pub(super) cluster: &'a Cluster,
+    /// The number of the old member, which the new one takes over.
+    pub(super) number: usize,
+    pub(super) entry: Entry,
+    /// The current step with its last error, for the report if it never completes.
+    pub(super) status: &'a Mutex<String>,
+    pub(super) is_cancelled: &'a (dyn Fn() -> bool + Sync),
+}
+
+impl Replacement<'_> {
+    /// Returns when the new member is a voter and serves reads.
+    ///
+    /// # Errors
+    /// If it is cancelled, or there are no ports for the new member.
+    pub(super) fn run(&self) -> Result<()> {
+        let (cluster, number, client) = (self.cluster, self.number, &mut Client::new()?);
+        cluster.set_role(number, Role::Leaving);
+        self.change(client, "removing", Method::MemberRemove, |listed| {
+            Some(pb::MemberRemoveRequest { id: listed?.id })
+        })?;
+        cluster.create_successor(number)?;
+        let add = pb::MemberAddRequest {
+            peer_urls: vec![cluster.peer_url(number)],
+            is_learner: self.entry == Entry::Learner,
+        };
+        self.change(client, "adding", Method::MemberAdd, |listed| listed.is_none().then(|| add.clone()))?;
+        cluster.set_role(number, Role::Joining);
+        self.change(client, "promoting", Method::MemberPromote, |listed| {
+            listed.filter(|member| member.is_learner).map(|member| pb::MemberPromoteRequest { id: member.id })
+        })?;
+        self.repeat("reading from", |_| {
+            let read = client.call(cluster.endpoint(number), Method::Range, &get("ready"), LIST_TIMEOUT);
+            read.map(|_: pb::RangeResponse| true)
+        })?;
+        cluster.set_role(number, Role::Voter);
+        Ok(())
+    }
+
+    /// Sends the request that `needed` derives from the member's entry in the list, until none is needed.
+    fn change<R: Message>(
+        &self,
+        client: &mut Client,
+        step: &str,
+        method: Method,
+        needed: impl Fn(Option<&pb::Member>) -> Option<R>,
+    ) -> Result<()> {
+        let url = self.cluster.peer_url(self.number);
+        self.repeat(step, |other| {
+            let members = list(client, other)?;
+            let Some(request) = needed(members.iter().find(|member| member.peer_urls.contains(&url))) else {
+                return Ok(true);
+            };
+            client.call(other, method, &request, CHANGE_TIMEOUT).map(|()| false)
+        })
+    }
+
+    /// Calls `attempt` with the endpoints of the other members in turn, until it returns true.
+    fn repeat(&self, step: &str, mut attempt: impl FnMut(SocketAddr) -> Result<bool, Failure>) -> Result<()> {
+        let step = format!("{step} {}", self.cluster.name(self.number));
+        self.status.lock().clone_from(&step);
+        for other in (0..self.cluster.size()).filter(|other| *other != self.number).cycle() {
+            anyhow::ensure!(!(self.is_cancelled)(), "the run has ended");
+            match attempt(self.cluster.endpoint(other)) {
+                Ok(true) => break,
+                Ok(false) => {}
+                Err(failure) => *self.status.lock() = format!("{step}: {failure}"),
+            }
+            std::thread::sleep(RETRY);
+        }
+        Ok(())
+    }
+}
+
+/// The current members, by a linearizable read.
+pub(super) fn list(client: &mut Client, endpoint: SocketAddr) -> Result<Vec<pb::Member>, Failure> {
+    let request = pb::MemberListRequest { linearizable: true };
+    client
+        .call(endpoint, Method::MemberList, &request, LIST_TIMEOUT)
+        .map(|list: pb::MemberListResponse| list.members)
+}

@@ -1,0 +1,212 @@
+//! The requests that clients send, and their form in a history (docs/history-format.md).
+
+use bytes::Bytes;
+use prost::Message;
+use serde_json::{Value, json};
+use synod_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use synod_api::etcdserverpb::{request_op, response_op};
+use synod_api::{Method, etcdserverpb as pb, mvccpb};
+
+/// A request that the checker's model of the store knows.
+pub(super) trait Request: Message {
+    const METHOD: Method;
+    type Response: Message + Default;
+
+    /// The `request` of its line in the history.
+    fn describe(&self) -> Value;
+
+    /// The `reply` of that line.
+    fn describe_response(response: &Self::Response) -> Value;
+}
+
+pub(super) fn get(key: &str) -> pb::RangeRequest {
+    pb::RangeRequest { key: bytes(key), ..Default::default() }
+}
+
+/// Reads all keys below `directory/`.
+pub(super) fn list(directory: &str) -> pb::RangeRequest {
+    // '0' follows '/'.
+    pb::RangeRequest { range_end: bytes(&format!("{directory}0")), ..get(&format!("{directory}/")) }
+}
+
+pub(super) fn put(key: &str, value: i64) -> pb::PutRequest {
+    pb::PutRequest { key: bytes(key), value: value.to_string().into(), ..Default::default() }
+}
+
+pub(super) fn delete(key: &str) -> pb::DeleteRangeRequest {
+    pb::DeleteRangeRequest { key: bytes(key), ..Default::default() }
+}
+
+/// Holds if the key was last written at this revision; 0 is a key that does not exist.
+pub(super) fn modified_at(key: &str, revision: i64) -> pb::Compare {
+    pb::Compare {
+        key: bytes(key),
+        target: CompareTarget::Mod.into(),
+        target_union: Some(TargetUnion::ModRevision(revision)),
+        ..Default::default()
+    }
+}
+
+/// Holds if the key exists.
+pub(super) fn exists(key: &str) -> pb::Compare {
+    pb::Compare { result: CompareResult::Greater.into(), ..modified_at(key, 0) }
+}
+
+pub(super) fn txn(
+    condition: Option<pb::Compare>,
+    then: impl IntoIterator<Item = request_op::Request>,
+    otherwise: Option<request_op::Request>,
+) -> pb::TxnRequest {
+    let step = |request| pb::RequestOp { request: Some(request) };
+    pb::TxnRequest {
+        compare: condition.into_iter().collect(),
+        success: then.into_iter().map(step).collect(),
+        failure: otherwise.into_iter().map(step).collect(),
+    }
+}
+
+/// The pairs that the reads of a transaction returned.
+pub(super) fn pairs_read(response: &pb::TxnResponse) -> impl Iterator<Item = &mvccpb::KeyValue> {
+    response.responses.iter().flat_map(|step| match &step.response {
+        Some(response_op::Response::ResponseRange(range)) => &range.kvs[..],
+        _ => &[],
+    })
+}
+
+pub(super) fn revision(header: &Option<pb::ResponseHeader>) -> i64 {
+    header.as_ref().map_or(0, |header| header.revision)
+}
+
+fn bytes(text: &str) -> Bytes {
+    Bytes::copy_from_slice(text.as_bytes())
+}
+
+pub(super) fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+pub(super) fn describe_pair(pair: &mvccpb::KeyValue) -> Value {
+    json!({
+        "key": text(&pair.key),
+        "value": text(&pair.value),
+        "create": pair.create_revision,
+        "mod": pair.mod_revision,
+        "version": pair.version,
+        "lease": pair.lease,
+    })
+}
+
+fn describe_pairs(response: &pb::RangeResponse) -> Value {
+    json!({ "count": response.count, "pairs": Value::from_iter(response.kvs.iter().map(describe_pair)) })
+}
+
+fn with_revision(mut reply: Value, header: &Option<pb::ResponseHeader>) -> Value {
+    reply["revision"] = revision(header).into();
+    reply
+}
+
+impl Request for pb::RangeRequest {
+    const METHOD: Method = Method::Range;
+    type Response = pb::RangeResponse;
+
+    fn describe(&self) -> Value {
+        match self.range_end.is_empty() {
+            true => json!({ "range": { "key": text(&self.key) } }),
+            false => json!({ "range": { "key": text(&self.key), "end": text(&self.range_end) } }),
+        }
+    }
+
+    fn describe_response(response: &Self::Response) -> Value {
+        with_revision(describe_pairs(response), &response.header)
+    }
+}
+
+impl Request for pb::PutRequest {
+    const METHOD: Method = Method::Put;
+    type Response = pb::PutResponse;
+
+    fn describe(&self) -> Value {
+        json!({ "put": { "key": text(&self.key), "value": text(&self.value), "lease": self.lease } })
+    }
+
+    fn describe_response(response: &Self::Response) -> Value {
+        with_revision(json!({}), &response.header)
+    }
+}
+
+impl Request for pb::DeleteRangeRequest {
+    const METHOD: Method = Method::DeleteRange;
+    type Response = pb::DeleteRangeResponse;
+
+    fn describe(&self) -> Value {
+        json!({ "delete": { "key": text(&self.key) } })
+    }
+
+    fn describe_response(response: &Self::Response) -> Value {
+        with_revision(json!({ "deleted": response.deleted }), &response.header)
+    }
+}
+
+impl Request for pb::LeaseGrantRequest {
+    const METHOD: Method = Method::LeaseGrant;
+    type Response = pb::LeaseGrantResponse;
+
+    fn describe(&self) -> Value {
+        json!({ "lease_grant": { "id": self.id, "ttl": self.ttl } })
+    }
+
+    fn describe_response(response: &Self::Response) -> Value {
+        with_revision(json!({}), &response.header)
+    }
+}
+
+impl Request for pb::LeaseRevokeRequest {
+    const METHOD: Method = Method::LeaseRevoke;
+    type Response = pb::LeaseRevokeResponse;
+
+    fn describe(&self) -> Value {
+        json!({ "lease_revoke": { "id": self.id } })
+    }
+
+    fn describe_response(response: &Self::Response) -> Value {
+        with_revision(json!({}), &response.header)
+    }
+}
+
+impl Request for pb::TxnRequest {
+    const METHOD: Method = Method::Txn;
+    type Response = pb::TxnResponse;
+
+    fn describe(&self) -> Value {
+        let compare = |compare: &pb::Compare| {
+            let Some(TargetUnion::ModRevision(to)) = compare.target_union else {
+                unreachable!("clients compare only the revision of the last write")
+            };
+            let result = if compare.result() == CompareResult::Greater { ">" } else { "=" };
+            json!({ "key": text(&compare.key), "target": "mod", "result": result, "to": to })
+        };
+        let step = |step: &pb::RequestOp| match &step.request {
+            Some(request_op::Request::RequestRange(range)) => range.describe(),
+            Some(request_op::Request::RequestPut(put)) => put.describe(),
+            Some(request_op::Request::RequestDeleteRange(delete)) => delete.describe(),
+            _ => unreachable!("clients do not nest transactions"),
+        };
+        json!({ "txn": {
+            "compare": Value::from_iter(self.compare.iter().map(compare)),
+            "then": Value::from_iter(self.success.iter().map(step)),
+            "else": Value::from_iter(self.failure.iter().map(step)),
+        } })
+    }
+
+    fn describe_response(response: &Self::Response) -> Value {
+        let replies = response.responses.iter().map(|step| match &step.response {
+            Some(response_op::Response::ResponseRange(range)) => json!({ "range": describe_pairs(range) }),
+            Some(response_op::Response::ResponseDeleteRange(delete)) => {
+                json!({ "delete": { "deleted": delete.deleted } })
+            }
+            _ => json!({ "put": {} }),
+        });
+        let reply = json!({ "succeeded": response.succeeded, "replies": Value::from_iter(replies) });
+        with_revision(reply, &response.header)
+    }
+}

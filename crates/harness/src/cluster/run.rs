@@ -1,0 +1,300 @@
+//! One run: start the members, run clients and faults until the time limit, and require that the cluster recovers.
+
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::thread::{self, Scope, ScopedJoinHandle};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use synod_api::{Method, etcdserverpb as pb};
+use synod_core::Rng;
+
+use super::client::{Client, Failure};
+use super::history::History;
+use super::members::{Cluster, Crash};
+use super::nemesis::Nemesis;
+use super::requests::{get, list, put, revision, text};
+use super::session::{Load, Session};
+use super::{ClusterTest, Workload, leases, locks, membership, registers, verdict, watches};
+use crate::campaign::{Subject, Trial};
+use crate::events::Kind;
+use crate::outcome::{Outcome, Validity, Verdict};
+use crate::process::interrupted;
+
+/// How long `synod test --cluster` waits for new members to serve, and for each step of the recovery after the faults.
+const RECOVERY_MAX: Duration = Duration::from_secs(60);
+
+/// The interval in which the members' processes and logs are looked at.
+const TICK: Duration = Duration::from_millis(10);
+/// The average time between the rounds of a lease or lock client.
+const ROUND_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The cluster has not recovered from the faults.
+#[derive(Debug, thiserror::Error)]
+#[error("{} s after the last fault, {}", RECOVERY_MAX.as_secs(), .0)]
+struct Stall(String);
+
+/// Executes a trial.
+pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
+    let cluster = Cluster::start(&test.program, test.members, Some(&trial.directory))?;
+    let mut warnings = Vec::new();
+    let workloads = prepare(test, &cluster, &mut warnings)?;
+
+    let path = trial.directory.join("history.jsonl");
+    let cannot_write = || format!("cannot write {}", path.display());
+    let load = Load::new(
+        &cluster,
+        History::create(&path, &test.nodes()).with_context(cannot_write)?,
+        trial.time_limit,
+    );
+    let nemesis = Nemesis::new(&load, trial.seed);
+    // One watcher is always needed: its events show the end of leases, and which timed-out writes took effect.
+    let watchers = if workloads.contains(&Workload::Watch) { test.members } else { 1 };
+    let watched: Vec<AtomicI64> = (0..watchers).map(|_| AtomicI64::new(1)).collect();
+    let run = Run { test, trial, load: &load, nemesis: &nemesis, workloads: &workloads, watched: &watched };
+    let ended = thread::scope(|scope| {
+        let _stop = Stop(&load);
+        run.drive(scope)
+    });
+    let failure = |class, error: &anyhow::Error| {
+        let message = error.to_string();
+        let (sentence, evidence) = message.split_once('\n').unwrap_or((&message, ""));
+        let verdict = Verdict::new(Validity::Invalid(class), sentence.trim_end_matches("; its log ends:"));
+        Verdict { evidence: evidence.to_owned(), at: Some(load.history.now()), ..verdict }
+    };
+    let (crash, stall) = match ended {
+        Ok(()) => (None, None),
+        Err(error) if error.is::<Crash>() => (Some(failure("crash", &error)), None),
+        Err(error) if error.is::<Stall>() => (None, Some(failure("availability", &error))),
+        Err(error) => return Err(error),
+    };
+
+    let (mut faults, mut downtimes) = (nemesis.injected.into_inner(), nemesis.downtimes.into_inner());
+    let (totals, mut events) = load.history.finish().with_context(cannot_write)?;
+    faults.sort_by_key(|fault| fault.from);
+    downtimes.sort_by_key(|(_, from, _)| *from);
+    downtimes.into_iter().for_each(|(member, from, to)| events.down(member, from, to));
+    let verdict = match crash.or(load.violation.into_inner()) {
+        Some(verdict) => verdict,
+        // A wrong result matters more than a stall, and may have caused it.
+        None => match (verdict::check(&path, &trial.directory, &workloads)?, stall) {
+            (verdict, Some(stall)) if !verdict.is_invalid() => stall,
+            (verdict, _) => verdict,
+        },
+    };
+    let figures = verdict::figures(test, &totals, &workloads, load.completed.map(|count| count.into_inner()));
+    Ok(Outcome { verdict, faults, figures, warnings, events })
+}
+
+/// Waits until every member serves, and returns the workloads that the cluster supports.
+fn prepare(test: &ClusterTest, cluster: &Cluster, warnings: &mut Vec<String>) -> Result<Vec<Workload>> {
+    let (mut client, began, timeout) = (Client::new()?, Instant::now(), Duration::from_secs(1));
+    for member in 0..cluster.size() {
+        let endpoint = cluster.endpoint(member);
+        while let Err(failure) =
+            client.call::<pb::RangeResponse>(endpoint, Method::Range, &get("ready"), timeout)
+        {
+            ensure!(!interrupted(), "interrupted");
+            cluster.supervise().context("the cluster did not start")?;
+            if let Some(reason) = failure.unsupported() {
+                bail!(
+                    "the test needs linearizable reads ({reason}); `synod agreement --real` tests weaker levels"
+                );
+            }
+            let name = cluster.name(member);
+            ensure!(
+                began.elapsed() < RECOVERY_MAX,
+                "the cluster did not start: member {name} does not serve reads ({failure}); its log ends:\n{}",
+                cluster.log_tail(&name)
+            );
+            thread::sleep(2 * TICK);
+        }
+    }
+    let mut workloads =
+        if test.workloads.is_empty() { Workload::ALL.to_vec() } else { test.workloads.clone() };
+    let needs_leases = |workload: &Workload| matches!(workload, Workload::Lease | Workload::Lock);
+    let probe = client.call::<()>(cluster.endpoint(0), Method::LeaseLeases, &(), RECOVERY_MAX);
+    if let Some(reason) = probe.as_ref().err().and_then(Failure::unsupported) {
+        ensure!(!test.workloads.iter().any(needs_leases), "cannot test leases and locks ({reason})");
+        if test.workloads.is_empty() {
+            warnings.push(format!("leases and locks were not tested ({reason})"));
+        }
+        workloads.retain(|workload| !needs_leases(workload));
+    }
+    Ok(workloads)
+}
+
+/// Stops the threads of a run, however it ends.
+struct Stop<'a>(&'a Load<'a>);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.finish();
+        // This ends the calls in flight.
+        (0..self.0.cluster.size()).for_each(|member| _ = self.0.cluster.kill(member));
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Run<'a> {
+    test: &'a ClusterTest,
+    trial: &'a Trial,
+    load: &'a Load<'a>,
+    nemesis: &'a Nemesis<'a>,
+    workloads: &'a [Workload],
+    /// The revision that each watcher has reached.
+    watched: &'a [AtomicI64],
+}
+
+impl<'a> Run<'a> {
+    fn drive<'scope>(self, scope: &'scope Scope<'scope, '_>) -> Result<()>
+    where
+        'a: 'scope,
+    {
+        let (load, mut seeds, mut processes) = (self.load, Rng::new(self.trial.seed), 0..);
+        let mut session = |workload, interval| {
+            Session::new(
+                load,
+                workload,
+                processes.next().unwrap_or_default(),
+                interval,
+                Rng::new(seeds.next_u64()),
+            )
+            .context("cannot create a client; lower --concurrency, or raise the limit on open files")
+        };
+        let mut clients: Vec<(Workload, ScopedJoinHandle<'_, ()>)> = Vec::new();
+        let tests = |workload| usize::from(self.workloads.contains(&workload));
+        let writes = tests(Workload::Register).max(tests(Workload::Watch));
+        // More lease and lock clients would only wait for each other, and give the checker more expiries to order.
+        for (workload, count, interval, body) in [
+            (
+                Workload::Register,
+                self.test.clients * writes,
+                self.test.interval,
+                registers::run as fn(&mut Session<'_>),
+            ),
+            (Workload::Lease, 2 * tests(Workload::Lease), ROUND_INTERVAL, leases::run),
+            (Workload::Lock, 3 * tests(Workload::Lock), ROUND_INTERVAL, locks::run),
+        ] {
+            for _ in 0..count {
+                let mut session = session(workload, interval)?;
+                clients.push((workload, scope.spawn(move || body(&mut session))));
+            }
+        }
+        for reached in self.watched {
+            let mut session = session(Workload::Watch, Duration::ZERO)?;
+            scope.spawn(move || watches::run(&mut session, reached));
+        }
+
+        let mut faults = Vec::new();
+        for (position, fault) in self.trial.schedule.0.iter().enumerate() {
+            self.supervise_until(fault.at)?;
+            faults.push(scope.spawn(move || self.nemesis.inject(position, fault)));
+        }
+        self.supervise_until(load.time_limit)?;
+        self.retry(|| match faults.iter().all(ScopedJoinHandle::is_finished) {
+            true => Ok(()),
+            false => {
+                Err(format!("a membership change has not completed ({})", self.nemesis.change_status.lock()))
+            }
+        })?;
+        for fault in faults {
+            fault.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        }
+        let mut last = session(Workload::Register, Duration::ZERO)?;
+        self.check_members(&mut last)?;
+        self.retry(|| match clients.iter().find(|(_, client)| !client.is_finished()) {
+            Some((workload, _)) => {
+                Err(format!("a client of the {} workload has not succeeded", workload.name()))
+            }
+            None => Ok(()),
+        })?;
+        self.check_leases_and_watches(&mut last)
+    }
+
+    /// Every member serves the registers, and lists exactly the members that run.
+    fn check_members(self, session: &mut Session<'_>) -> Result<()> {
+        let cluster = self.load.cluster;
+        let mut expected: Vec<String> = (0..cluster.size()).map(|member| cluster.peer_url(member)).collect();
+        expected.sort_unstable();
+        (0..cluster.size()).try_for_each(|member| {
+            let name = cluster.name(member);
+            self.retry(|| {
+                let silent = |failure| {
+                    format!("member {name} does not serve reads ({failure})\n{}", cluster.log_tail(&name))
+                };
+                session.member = member;
+                session.execute(&list(registers::DIRECTORY)).map_err(silent)?;
+                let listed =
+                    membership::list(&mut session.client, cluster.endpoint(member)).map_err(silent)?;
+                let mut urls: Vec<String> = listed.iter().map(|member| member.peer_urls.join(",")).collect();
+                urls.sort_unstable();
+                match urls == expected {
+                    true => Ok(()),
+                    false => Err(format!(
+                        "member {name} lists the peers [{}], not [{}]",
+                        urls.join(", "),
+                        expected.join(", ")
+                    )),
+                }
+            })
+        })
+    }
+
+    /// All leases expire now that nobody renews them, and every watcher receives one more write.
+    fn check_leases_and_watches(self, session: &mut Session<'_>) -> Result<()> {
+        for directory in [leases::DIRECTORY, locks::DIRECTORY] {
+            self.retry(|| {
+                let response =
+                    session.execute(&list(directory)).map_err(|failure| format!("reads fail ({failure})"))?;
+                let Some(pair) = response.kvs.first() else { return Ok(()) };
+                thread::sleep(10 * TICK);
+                Err(format!("{} still exists, although its lease is not renewed", text(&pair.key)))
+            })?;
+        }
+        let last = self.retry(|| {
+            let response = session.execute(&put("end", self.load.unique()));
+            response
+                .map(|response| revision(&response.header))
+                .map_err(|failure| format!("writes fail ({failure})"))
+        })?;
+        self.retry(|| match self.watched.iter().map(|reached| reached.load(Relaxed)).min() {
+            Some(reached) if reached < last => {
+                Err(format!("a watcher has reached revision {reached} of {last}"))
+            }
+            _ => Ok(()),
+        })
+    }
+
+    /// Repeats a step of the recovery until it succeeds. Its last error becomes a [`Stall`].
+    fn retry<T>(self, mut step: impl FnMut() -> Result<T, String>) -> Result<T> {
+        let began = Instant::now();
+        loop {
+            self.supervise()?;
+            match step() {
+                Ok(result) => return Ok(result),
+                Err(problem) if began.elapsed() > RECOVERY_MAX => return Err(Stall(problem).into()),
+                Err(_) => thread::sleep(TICK),
+            }
+        }
+    }
+
+    fn supervise_until(self, time: Duration) -> Result<()> {
+        while let Some(left) = time.checked_sub(self.load.history.now()) {
+            self.supervise()?;
+            thread::sleep(left.min(TICK));
+        }
+        Ok(())
+    }
+
+    /// Copies new log lines to the page, and fails if a member has crashed or the user has interrupted the run.
+    fn supervise(self) -> Result<()> {
+        ensure!(!interrupted(), "interrupted");
+        let Load { cluster, history, .. } = self.load;
+        for member in 0..cluster.size() {
+            for line in cluster.new_log_lines(member) {
+                history.events.lock().mark(Kind::Stderr, Some(member), history.now(), &line);
+            }
+        }
+        cluster.supervise()
+    }
+}
