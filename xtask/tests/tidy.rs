@@ -21,7 +21,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("synod-proxy", 4),
     ("synod-member", 5),
     ("synod-load", 3),
-    ("synod-claims", 4),
+    ("synod-claims", 5),
     ("synod-harness", 4),
     ("synod-cli", 6),
 ];

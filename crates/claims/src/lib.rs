@@ -13,7 +13,7 @@
 //!
 //! [`lab`] is what they share: a cluster in the simulator whose clients are led by hand. [`real`] is the same with real members.
 //!
-//! Floor 4: sees the simulator and everything below; the command line describes the protocols to it.
+//! Floor 5: sees the harness, the simulator and everything below; the command line describes the protocols to it.
 
 pub mod cap;
 pub mod flp;

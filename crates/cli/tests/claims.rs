@@ -215,15 +215,11 @@ fn recorded_runs_are_counted() {
     assert!(!std::fs::read_to_string(page).expect("a page").contains("<b>run"));
 }
 
-/// Real members fall apart where this may be tried: a network of their own needs root.
+/// The experiments with real members run, and judge each level.
 #[test]
 fn real_members_fall_apart() {
     let output = synod(&["agreement", "--real", "--operations", "1500"]);
     let said = String::from_utf8_lossy(&output.stderr);
-    if output.status.code() == Some(2) && said.contains("need root") {
-        eprintln!("not tried: {said}");
-        return;
-    }
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains("linearizable") && text.contains("causal"), "{said}{text}");
 }

@@ -7,10 +7,11 @@ use anyhow::Result;
 use serde::Serialize;
 use synod_check::verdict::Level;
 use synod_core::{Rng, Time};
+use synod_harness::cluster::{Cluster, Program};
 use synod_sim::client::Record;
 use synod_sim::machine::Ask;
 
-use super::{Members, Part, Program, Stage, play};
+use super::{Part, Stage, play};
 use crate::lab::{self, Reading, is_answered};
 use crate::reads::{self, Staleness};
 
@@ -74,8 +75,8 @@ const MEMBERS: usize = 3;
 /// # Errors
 /// When members cannot run, or somebody wants to stop.
 pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> Result<Judged> {
-    let mut members = Members::start(program, MEMBERS)?;
-    let all: Vec<usize> = (1..=MEMBERS).collect();
+    let cluster = Cluster::start(program, MEMBERS, None)?;
+    let all: Vec<usize> = (0..MEMBERS).collect();
     let mut parts: Vec<Part> = (0..KEYS)
         .map(|key| Part { writes: Some(key), reading, near: all.clone(), think: Duration::from_millis(2) })
         .collect();
@@ -85,33 +86,37 @@ pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> R
         near: all.clone(),
         think: Duration::from_micros(300),
     }));
-    warm_up(&mut members, &parts, seed)?;
+    warm_up(program, &cluster, &parts, seed)?;
     let stage = Stage::new(KEYS, operations, Duration::from_secs(2), seed);
     let mut faults = [0; 3];
-    let told = play(&mut members, &stage, &parts, |members, stage| {
+    let told = play(program, &cluster, &stage, &parts, |stage| {
         let mut rng = Rng::new(seed);
         while !stage.is_over() {
             stage.wait(rng.span(Duration::from_millis(300), Duration::from_millis(1500)));
             if stage.is_over() {
                 break;
             }
-            members.look()?;
-            let member = 1 + rng.below(MEMBERS as u64) as usize;
+            cluster.supervise()?;
+            let member = rng.below(MEMBERS as u64) as usize;
             let lasts = rng.span(Duration::from_millis(100), Duration::from_millis(2500));
             let kind = rng.below(3) as usize;
             faults[kind] += 1;
             match kind {
                 0 => {
-                    members.kill(member);
+                    cluster.kill(member);
                     stage.wait(lasts / 4);
-                    members.bring_up(member)?;
+                    cluster.restart(member)?;
                 }
                 1 => {
-                    members.pause(member);
+                    cluster.pause(member);
                     stage.wait(lasts);
-                    members.wake(member);
+                    cluster.resume(member);
                 }
-                _ => members.isolate(member, || stage.wait(lasts))?,
+                _ => {
+                    cluster.partition(|other| other == member);
+                    stage.wait(lasts);
+                    cluster.heal();
+                }
             }
         }
         Ok(())
@@ -119,7 +124,7 @@ pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> R
     let seconds = stage.now().since(Time::ZERO).as_secs_f64();
     let mut records: Vec<(usize, Record)> = told;
     // Once all is quiet, every reader looks at every key once more.
-    let last = rest(&mut members, KEYS, seed, stage.now())?;
+    let last = rest(program, &cluster, KEYS, seed, stage.now())?;
     let writes = reads::written(&records.iter().map(|(_, record)| *record).collect::<Vec<_>>());
     let glances: Vec<_> =
         records.iter().filter_map(|(client, record)| reads::glance(*client, record)).collect();
@@ -148,12 +153,12 @@ pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> R
 }
 
 /// Waits until every member answers writes.
-pub(super) fn warm_up(members: &mut Members, parts: &[Part], seed: u64) -> Result<()> {
+pub(super) fn warm_up(program: &Program, cluster: &Cluster, parts: &[Part], seed: u64) -> Result<()> {
     for _ in 0..60 {
-        members.look()?;
+        cluster.supervise()?;
         let stage = Stage::new(1, u64::MAX, Duration::from_secs(1), seed);
         let reading = parts.first().map_or(Reading::Eventual, |part| part.reading);
-        let probes: Vec<Part> = (1..=members.count())
+        let probes: Vec<Part> = (0..cluster.size())
             .map(|member| Part {
                 writes: Some(WARM_KEY + member as u64),
                 reading,
@@ -161,13 +166,13 @@ pub(super) fn warm_up(members: &mut Members, parts: &[Part], seed: u64) -> Resul
                 think: Duration::from_millis(50),
             })
             .collect();
-        let told = play(members, &stage, &probes, |_, stage| {
+        let told = play(program, cluster, &stage, &probes, |stage| {
             stage.wait(Duration::from_millis(300));
             Ok(())
         })?;
         let served =
-            |member: usize| told.iter().any(|(client, record)| *client + 1 == member && is_answered(record));
-        if (1..=members.count()).all(served) {
+            |member: usize| told.iter().any(|(client, record)| *client == member && is_answered(record));
+        if (0..cluster.size()).all(served) {
             return Ok(());
         }
     }
@@ -178,9 +183,15 @@ pub(super) fn warm_up(members: &mut Members, parts: &[Part], seed: u64) -> Resul
 const WARM_KEY: u64 = 1 << 20;
 
 /// When everything has calmed down, each member is asked for every key, after all else.
-pub(super) fn rest(members: &mut Members, keys: u64, seed: u64, after: Time) -> Result<Vec<Record>> {
-    let count = members.count();
-    let all: Vec<Part> = (1..=count)
+pub(super) fn rest(
+    program: &Program,
+    cluster: &Cluster,
+    keys: u64,
+    seed: u64,
+    after: Time,
+) -> Result<Vec<Record>> {
+    let count = cluster.size();
+    let all: Vec<Part> = (0..count)
         .map(|member| Part {
             writes: None,
             reading: Reading::Eventual,
@@ -190,7 +201,7 @@ pub(super) fn rest(members: &mut Members, keys: u64, seed: u64, after: Time) -> 
         .collect();
     std::thread::sleep(Duration::from_secs(4));
     let stage = Stage::new(keys, 40 * keys * count as u64, Duration::from_secs(2), seed ^ 1);
-    let told = play(members, &stage, &all, |_, stage| {
+    let told = play(program, cluster, &stage, &all, |stage| {
         stage.wait(Duration::from_secs(5));
         Ok(())
     })?;

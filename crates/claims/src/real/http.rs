@@ -1,4 +1,5 @@
-//! A client of one member at a time, over the JSON gateway that etcd has, too.
+//! A client of one member at a time, over the JSON gateway that etcd has, too. It keeps the session token, which the
+//! harness's gRPC client does not see.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,6 +8,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use synod_harness::cluster::Program;
 
 use crate::lab::Reading;
 
@@ -23,6 +25,7 @@ pub(super) enum Answer {
 
 /// One client: a connection to whichever member it asked last, and what it has seen.
 pub(super) struct Client {
+    server: Server,
     patience: Duration,
     line: Option<(SocketAddr, BufReader<TcpStream>)>,
     /// The session's token, where the server gives any.
@@ -30,26 +33,27 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(patience: Duration) -> Client {
-        Client { patience, line: None, token: String::new() }
+    pub(super) fn new(program: &Program, patience: Duration) -> Client {
+        let server = if program.subcommand.is_some() { Server::Synod } else { Server::Etcd };
+        Client { server, patience, line: None, token: String::new() }
     }
 
     pub(super) fn put(&mut self, at: SocketAddr, key: &str, value: u64, reading: Reading) -> Answer {
         let body = json!({ "key": STANDARD.encode(key), "value": STANDARD.encode(value.to_string()) });
-        match self.call(at, "/v3/kv/put", &body, session(reading)) {
+        match self.call(at, "/v3/kv/put", &body, session(reading), "") {
             Ok(_) => Answer::Said(0),
             Err(failed) => failed,
         }
     }
 
-    pub(super) fn get(&mut self, at: SocketAddr, key: &str, reading: Reading, server: Server) -> Answer {
+    pub(super) fn get(&mut self, at: SocketAddr, key: &str, reading: Reading) -> Answer {
         let mut body = json!({ "key": STANDARD.encode(key) });
         let mut headers = String::new();
-        match server {
+        match self.server {
             Server::Etcd => body["serializable"] = json!(reading != Reading::Linearizable),
             Server::Synod => headers = format!("synod-consistency: {}\r\n", reading.name()),
         }
-        let answer = match self.call_with(at, "/v3/kv/range", &body, session(reading), &headers) {
+        let answer = match self.call(at, "/v3/kv/range", &body, session(reading), &headers) {
             Ok(answer) => answer,
             // A read without an answer has changed nothing.
             Err(_) => return Answer::Refused,
@@ -65,20 +69,7 @@ impl Client {
         }
     }
 
-    /// Whether this member says that it leads.
-    pub(super) fn leads(&mut self, at: SocketAddr) -> bool {
-        let Ok(status) = self.call(at, "/v3/maintenance/status", &json!({}), Session::None) else {
-            return false;
-        };
-        let own = status["header"]["member_id"].as_str();
-        own.is_some() && status["leader"].as_str() == own
-    }
-
-    fn call(&mut self, at: SocketAddr, path: &str, body: &Value, session: Session) -> Result<Value, Answer> {
-        self.call_with(at, path, body, session, "")
-    }
-
-    fn call_with(
+    fn call(
         &mut self,
         at: SocketAddr,
         path: &str,
@@ -123,7 +114,7 @@ impl Client {
 
 /// Whose gateway it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Server {
+enum Server {
     /// Ours: a header says how much a read wants to see.
     Synod,
     /// Etcd's: a read is linearizable or serializable.

@@ -1,33 +1,27 @@
-//! The same experiments with real members: processes, disks, sockets, `kill -9`, and network namespaces that are cut apart.
+//! The same experiments with real members, on the cluster of `synod test --cluster`: processes, disks, sockets, `kill -9`,
+//! and partitions.
 //!
 //! What clients do and hear is written down as the simulator does it, so the same code measures both.
 
 pub mod histories;
 mod http;
-mod members;
-mod net;
 pub mod partition;
 pub mod window;
 
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use synod_core::{NodeId, Rng, Time};
+use synod_harness::cluster::{Cluster, Program};
+use synod_harness::process::interrupted;
 use synod_sim::client::{Ended, Record};
 use synod_sim::machine::{Answer as Told, Ask, Pair, Said};
 
 use crate::lab::Reading;
 use crate::reads;
-pub use http::Server;
 use http::{Answer, Client};
-pub use members::{Members, Program};
-pub use net::Net;
-
-/// Set when somebody wants to stop: experiments then end, and remove what they made.
-pub static STOP: AtomicBool = AtomicBool::new(false);
 
 /// What one client does.
 #[derive(Clone, Debug)]
@@ -36,7 +30,7 @@ pub struct Part {
     pub writes: Option<u64>,
     /// At which level it reads.
     pub reading: Reading,
-    /// The members that it asks.
+    /// The members that it asks, numbered from 0.
     pub near: Vec<usize>,
     /// What it thinks between two questions, at most.
     pub think: Duration,
@@ -77,7 +71,7 @@ impl Stage {
     /// Whether clients are to stop.
     #[must_use]
     pub fn is_over(&self) -> bool {
-        self.over.load(Relaxed) || STOP.load(Relaxed) || self.asked() >= self.limit
+        self.over.load(Relaxed) || interrupted() || self.asked() >= self.limit
     }
 
     /// Sleeps; less, when it is over before.
@@ -92,39 +86,35 @@ impl Stage {
 /// Clients play their parts while `nemesis` does what it likes to the members; what each heard, by its place among the parts.
 ///
 /// # Errors
-/// When a client cannot enter the network, the nemesis fails, or somebody wants to stop.
+/// When the nemesis fails, or the user interrupts the run.
 pub fn play(
-    members: &mut Members,
+    program: &Program,
+    cluster: &Cluster,
     stage: &Stage,
     parts: &[Part],
-    nemesis: impl FnOnce(&mut Members, &Stage) -> Result<()>,
+    nemesis: impl FnOnce(&Stage) -> Result<()>,
 ) -> Result<Vec<(usize, Record)>> {
-    let server = members.server();
-    let home = members.net.place(0).share()?;
     let processes = AtomicU64::new(0);
     let told = thread::scope(|scope| {
         let clients: Vec<_> = parts
             .iter()
             .enumerate()
             .map(|(place, part)| {
-                let (home, processes) = (&home, &processes);
-                scope.spawn(move || -> Result<Vec<Record>> {
-                    home.enter()?;
-                    Ok(perform(place, part, stage, server, processes))
-                })
+                let processes = &processes;
+                scope.spawn(move || perform(place, part, stage, program, cluster, processes))
             })
             .collect();
-        let done = nemesis(members, stage);
+        let done = nemesis(stage);
         stage.over.store(true, Relaxed);
         let mut all = Vec::new();
         for (place, client) in clients.into_iter().enumerate() {
             let Ok(records) = client.join() else { bail!("a client panicked") };
-            all.extend(records?.into_iter().map(|record| (place, record)));
+            all.extend(records.into_iter().map(|record| (place, record)));
         }
         done.map(|()| all)
     })?;
-    if STOP.load(Relaxed) {
-        bail!("stopped");
+    if interrupted() {
+        bail!("interrupted; all members were stopped");
     }
     Ok(told)
 }
@@ -134,15 +124,22 @@ fn name(key: u64) -> String {
     format!("k{key}")
 }
 
-fn perform(place: usize, part: &Part, stage: &Stage, server: Server, processes: &AtomicU64) -> Vec<Record> {
+fn perform(
+    place: usize,
+    part: &Part,
+    stage: &Stage,
+    program: &Program,
+    cluster: &Cluster,
+    processes: &AtomicU64,
+) -> Vec<Record> {
     let mut rng = Rng::new(stage.seed ^ (place as u64 + 1) << 32);
-    let mut client = Client::new(stage.patience);
+    let mut client = Client::new(program, stage.patience);
     let mut process = processes.fetch_add(1, Relaxed);
     let (mut records, mut number) = (Vec::new(), 0);
     while !stage.is_over() {
         stage.asked.fetch_add(1, Relaxed);
         let member = part.near[rng.below(part.near.len() as u64) as usize];
-        let at: SocketAddr = Members::client_port(member);
+        let at = cluster.endpoint(member);
         let invoked = stage.now();
         let (ask, answer) = match part.writes {
             Some(key) => {
@@ -152,7 +149,7 @@ fn perform(place: usize, part: &Part, stage: &Stage, server: Server, processes: 
             }
             None => {
                 let key = rng.below(stage.keys);
-                (Ask::Get { key }, client.get(at, &name(key), part.reading, server))
+                (Ask::Get { key }, client.get(at, &name(key), part.reading))
             }
         };
         let completed = stage.now();
@@ -166,7 +163,7 @@ fn perform(place: usize, part: &Part, stage: &Stage, server: Server, processes: 
             (Answer::Refused, _) => Ended::Refused,
             (Answer::Unknown, _) => Ended::Unknown,
         };
-        let node = NodeId(member as u64);
+        let node = NodeId(1 + member as u64);
         records.push(Record { process: process as u32, node, ask, ended, invoked, completed, floor: 0 });
         if ended == Ended::Unknown {
             // The client goes on as a new process: the old request may still take effect.

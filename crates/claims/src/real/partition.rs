@@ -4,16 +4,17 @@ use std::time::Duration;
 
 use anyhow::Result;
 use synod_core::Time;
+use synod_harness::cluster::{Cluster, Program};
 use synod_sim::client::Record;
 
 use super::histories::{rest, warm_up};
-use super::{Members, Part, Program, Stage, play};
+use super::{Part, Stage, play};
 use crate::cap::{Networks, Played, Receipts, Row, Side};
 use crate::lab::Reading;
 use crate::reads;
 
 const MEMBERS: usize = 5;
-/// Calm, apart, healed: connections try again ever more seldom while they are cut, and take as long to notice that they are not.
+/// Calm, partitioned, healed. The last phase is long because members back off between attempts to reconnect.
 const PHASES: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(6), Duration::from_secs(10)];
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -22,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// # Errors
 /// When members cannot run, or somebody wants to stop.
 pub fn run(program: &Program, reading: Reading, seed: u64) -> Result<Row> {
-    let mut members = Members::start(program, MEMBERS)?;
+    let cluster = Cluster::start(program, MEMBERS, None)?;
     let part = |member: usize, writes: Option<u64>| Part {
         writes,
         reading,
@@ -30,12 +31,11 @@ pub fn run(program: &Program, reading: Reading, seed: u64) -> Result<Row> {
         think: Duration::from_millis(20),
     };
     // A writer and a reader at each member.
-    let parts: Vec<Part> = (1..=MEMBERS)
-        .flat_map(|member| [part(member, Some(member as u64 - 1)), part(member, None)])
-        .collect();
-    warm_up(&mut members, &parts, seed)?;
-    let leader = members.leader()?.unwrap_or(1);
-    let alone = leader % MEMBERS + 1;
+    let parts: Vec<Part> =
+        (0..MEMBERS).flat_map(|member| [part(member, Some(member as u64)), part(member, None)]).collect();
+    warm_up(program, &cluster, &parts, seed)?;
+    let leader = cluster.leader().unwrap_or(0);
+    let alone = (leader + 1) % MEMBERS;
     let side = |member: usize| match member {
         member if member == leader => Side::Minority,
         member if member == alone => Side::Alone,
@@ -44,24 +44,20 @@ pub fn run(program: &Program, reading: Reading, seed: u64) -> Result<Row> {
     let stage = Stage::new(MEMBERS as u64, u64::MAX, PATIENCE, seed);
     let start = stage.now();
     let (mut cut, mut heal) = (start, start);
-    let told = play(&mut members, &stage, &parts, |members, stage| {
-        let apart: Vec<(usize, usize)> = (1..=MEMBERS)
-            .flat_map(|one| (one + 1..=MEMBERS).map(move |other| (one, other)))
-            .filter(|(one, other)| side(*one) != side(*other))
-            .collect();
+    let told = play(program, &cluster, &stage, &parts, |stage| {
         stage.wait(PHASES[0]);
-        apart.iter().try_for_each(|(one, other)| members.net.cut(*one, *other))?;
+        cluster.partition(side);
         cut = stage.now();
         stage.wait(PHASES[1]);
-        apart.iter().try_for_each(|(one, other)| members.net.mend(*one, *other))?;
+        cluster.heal();
         heal = stage.now();
         stage.wait(PHASES[2]);
-        members.look()
+        cluster.supervise()
     })?;
     let end = stage.now();
     let mut records: Vec<Record> = told.iter().map(|(_, record)| *record).collect();
     records.sort_by_key(|record| record.invoked);
-    let last = rest(&mut members, MEMBERS as u64, seed, end)?;
+    let last = rest(program, &cluster, MEMBERS as u64, seed, end)?;
     let receipts = receipts(&records, heal, &last);
     records.extend(last);
     Ok(Played {
@@ -69,8 +65,8 @@ pub fn run(program: &Program, reading: Reading, seed: u64) -> Result<Row> {
         reading,
         networks: Networks::One,
         sides: (
-            (1..=MEMBERS).map(side).collect(),
-            (1..=MEMBERS).flat_map(|member| [side(member); 2]).collect(),
+            (0..MEMBERS).map(side).collect(),
+            (0..MEMBERS).flat_map(|member| [side(member); 2]).collect(),
         ),
         asked: told,
         records,

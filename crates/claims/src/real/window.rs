@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use synod_core::{Rng, Time};
+use synod_harness::cluster::{Cluster, Program};
 use synod_sim::client::Record;
 
 use super::http::{Answer, Client};
-use super::{Members, Part, Program, Stage, histories, name, play};
+use super::{Part, Stage, histories, name, play};
 use crate::lab::Reading;
 use crate::reads::{self, KEYS, READERS, Seen, Settled, Weather};
 
@@ -27,32 +28,34 @@ pub fn run(
     lasts: Duration,
     seed: u64,
 ) -> Result<Seen> {
-    let mut members = Members::start(program, MEMBERS)?;
+    let cluster = Cluster::start(program, MEMBERS, None)?;
     let part = |writes, reading, think| Part {
         writes,
         reading,
-        near: (1..=MEMBERS).collect(),
+        near: (0..MEMBERS).collect(),
         think: Duration::from_millis(think),
     };
     let mut parts: Vec<Part> = (0..KEYS).map(|key| part(Some(key), Reading::Eventual, 8)).collect();
     parts.extend(readings.iter().flat_map(|reading| vec![part(None, *reading, 3); READERS]));
-    histories::warm_up(&mut members, &parts, seed)?;
+    histories::warm_up(program, &cluster, &parts, seed)?;
     let stage = Stage::new(KEYS, u64::MAX, Duration::from_secs(2), seed);
-    let mut told = play(&mut members, &stage, &parts, |members, stage| {
+    let mut told = play(program, &cluster, &stage, &parts, |stage| {
         // Four times a random member is cut off, for a third of the time in all.
         let (mut rng, spell) = (Rng::new(seed), lasts / 12);
         while stage.now() < Time::ZERO + lasts && !stage.is_over() {
             stage.wait(spell * 2);
-            members.look()?;
+            cluster.supervise()?;
             if weather == Weather::Rough {
-                let alone = 1 + rng.below(MEMBERS as u64) as usize;
-                members.isolate(alone, || stage.wait(spell))?;
+                let alone = rng.below(MEMBERS as u64) as usize;
+                cluster.partition(|member| member == alone);
+                stage.wait(spell);
+                cluster.heal();
             }
         }
         Ok(())
     })?;
     told.sort_by_key(|(_, record)| record.invoked);
-    let settled = settle(&members, &stage, &told)?;
+    let settled = settle(program, &cluster, &stage, &told);
     let writes = reads::written(&told.iter().map(|(_, record)| *record).collect::<Vec<_>>());
     Ok(Seen {
         protocol: program.name.clone(),
@@ -65,23 +68,22 @@ pub fn run(
 
 /// How long after the last acknowledged write all members show the same, to within one round of questions; none when that
 /// takes too long.
-fn settle(members: &Members, stage: &Stage, told: &[(usize, Record)]) -> Result<Option<Duration>> {
+fn settle(program: &Program, cluster: &Cluster, stage: &Stage, told: &[(usize, Record)]) -> Option<Duration> {
     let writes = reads::written(&told.iter().map(|(_, record)| *record).collect::<Vec<_>>());
     let last = writes.iter().map(|write| write.acknowledged).max().unwrap_or_default();
-    members.net.place(0).within(|| {
-        let mut clients: Vec<Client> = (0..MEMBERS).map(|_| Client::new(Duration::from_secs(1))).collect();
-        let end = stage.now() + PATIENCE;
-        while stage.now() < end {
-            let mut shown = clients.iter_mut().enumerate().map(|(place, client)| {
-                let at = Members::client_port(place + 1);
-                let ask = |key| client.get(at, &name(key), Reading::Eventual, members.server());
-                (0..KEYS).map(ask).collect::<Vec<Answer>>()
-            });
-            let first = shown.next().unwrap_or_default();
-            if !first.contains(&Answer::Refused) && shown.all(|other| other == first) {
-                return Some(stage.now().since(Time::ZERO).saturating_sub(last));
-            }
+    let mut clients: Vec<Client> =
+        (0..MEMBERS).map(|_| Client::new(program, Duration::from_secs(1))).collect();
+    let end = stage.now() + PATIENCE;
+    while stage.now() < end {
+        let mut shown = clients.iter_mut().enumerate().map(|(place, client)| {
+            let at = cluster.endpoint(place);
+            let ask = |key| client.get(at, &name(key), Reading::Eventual);
+            (0..KEYS).map(ask).collect::<Vec<Answer>>()
+        });
+        let first = shown.next().unwrap_or_default();
+        if !first.contains(&Answer::Refused) && shown.all(|other| other == first) {
+            return Some(stage.now().since(Time::ZERO).saturating_sub(last));
         }
-        None
-    })
+    }
+    None
 }

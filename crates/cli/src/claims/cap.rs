@@ -7,6 +7,7 @@ use clap::Args;
 use serde_json::json;
 use synod_claims::cap::{self, Networks, Row, SLICES, Side, Trial, Weakened};
 use synod_claims::lab::{Family, Reading};
+use synod_harness::process::Supervisor;
 
 use super::beside;
 use super::flags::Common;
@@ -31,7 +32,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 7)]
     members: u64,
 
-    /// Five real members, each in a network namespace of its own (needs root); takes a quarter of a minute a row
+    /// Five real members on loopback; takes about 25 seconds a row
     #[arg(long)]
     real: bool,
 
@@ -110,7 +111,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
 /// Protocols whose members need no keys.
 const REAL: [&str; 6] = ["raft", "multipaxos", "paxos", "primary-backup", "causal", "pow"];
 
-/// Rows of real members: what a namespace can show in a minute or two.
+/// Rows of real members, as many as run in a minute or two.
 fn real(options: &Options) -> anyhow::Result<Sheet> {
     use synod_claims::real::partition;
     if let Some(name) = options.protocol.as_deref().filter(|name| !REAL.contains(name)) {
@@ -134,7 +135,7 @@ fn real(options: &Options) -> anyhow::Result<Sheet> {
         plan.extend([Reading::Linearizable, Reading::Eventual].map(|reading| (Ok(etcd.clone()), reading)));
     }
     let mut rows = Vec::new();
-    beside::stop_on_ctrl_c();
+    let _supervisor = Supervisor::install()?;
     for (done, (program, reading)) in plan.iter().enumerate() {
         let program = program.as_ref().map_err(|error| anyhow::anyhow!("{error:#}"))?;
         progress::step(done, plan.len(), &format!("{}, {} reads", program.name, reading.name()));

@@ -7,8 +7,10 @@ use clap::Args;
 use serde_json::json;
 use synod_claims::lab::{Reading, RunOptionsError};
 use synod_claims::reads::{self, Row, STEPS_MS, Seen, Weather};
+use synod_claims::real;
 use synod_claims::real::histories::{self, Judged};
-use synod_claims::real::{self, Program};
+use synod_harness::cluster::Program;
+use synod_harness::process::Supervisor;
 use synod_sim::family::Family;
 
 use super::beside;
@@ -34,7 +36,7 @@ pub(crate) struct Agreement {
     #[arg(long, default_value_t = 12)]
     seconds: u64,
 
-    /// Three real members for each level, killed, paused and cut apart in network namespaces of their own (needs root): each level must hold, and
+    /// Three real members for each level, killed, paused and partitioned: each level must hold, and
     /// the next stronger one must not
     #[arg(long)]
     real: bool,
@@ -58,7 +60,7 @@ pub(crate) struct Window {
     #[arg(long, default_value_t = 12)]
     seconds: u64,
 
-    /// Three real members, in network namespaces of their own (needs root)
+    /// Three real members on loopback
     #[arg(long)]
     real: bool,
 }
@@ -198,7 +200,7 @@ fn levels(common: &Common, operations: u64) -> anyhow::Result<Sheet> {
         ("causal", Reading::Causal),
         ("raft", Reading::Eventual),
     ];
-    beside::stop_on_ctrl_c();
+    let _supervisor = Supervisor::install()?;
     let mut all: Vec<Judged> = Vec::new();
     for (done, (protocol, reading)) in plan.into_iter().enumerate() {
         progress::step(done, plan.len(), &format!("{protocol}, {} reads", reading.name()));
@@ -285,9 +287,7 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
             ["raft", "primary-backup-async", "causal"].into_iter().map(named).collect::<Result<_, _>>()?
         }
     };
-    if options.real {
-        beside::stop_on_ctrl_c();
-    }
+    let _supervisor = options.real.then(Supervisor::install).transpose()?;
     let (mut all, seed) = (Vec::new(), options.common.seed);
     for (done, subject) in chosen.iter().enumerate() {
         for weather in [Weather::Quiet, Weather::Rough] {
@@ -356,7 +356,7 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
              The last column is about the last write only: from its acknowledgement until all replicas held the same data, with every link repaired. \
              Rough: four times a random replica is cut off for a twelfth of the run."
                 .to_owned(),
-            if options.real { "Three real members in networks of their own." } else { "Simulated members." }.to_owned(),
+            if options.real { "Three real members on loopback, whose peer connections pass through proxies." } else { "Simulated members." }.to_owned(),
         ],
         picture: curves(&all),
         command,
