@@ -91,8 +91,8 @@ impl Auth {
 
     /// A put under a lease is for those who could delete the lease's keys: else they could revoke it and delete them so.
     fn allows_lease(&self, who: &RequestHeader, store: &Store, lease: i64) -> bool {
-        let Some(lease) = store.leases().get(lease) else { return true };
-        self.is_admin(who) || lease.keys.iter().all(|key| self.allows(who, Access::Write, key, b""))
+        self.is_admin(who)
+            || store.leases().keys_after(lease, b"").all(|key| self.allows(who, Access::Write, key, b""))
     }
 
     fn allows_put(&self, who: &RequestHeader, store: &Store, put: &pb::PutRequest) -> bool {

@@ -15,7 +15,7 @@ use std::time::Instant;
 use bytes::{Bytes, BytesMut};
 use synod_core::{Audience, Command, CommandId, Frozen, Index, Machine, NodeId, Rng, SnapshotRef};
 use synod_kv::Store;
-use synod_kv::op::{Content, Op, Put, RangeRequest};
+use synod_kv::op::{Content, DeleteRange, Op, Put, RangeRequest};
 use synod_kv::range::RangeCursor;
 use synod_kv::watch::{WatchFlags, WatchRequest};
 
@@ -195,21 +195,7 @@ fn main() {
     store.hub().close_stream(one);
     let compact = command(&Op::Compact { revision: store.revision() });
     timed("compaction, as applied", 1, || apply(&mut store, &compact, Audience::None));
-    let (mut steps, mut longest) = (0, std::time::Duration::ZERO);
-    timed("removal from memory, all steps", 1, || {
-        let mut more = true;
-        while more {
-            let start = Instant::now();
-            more = store.scrub(1000);
-            longest = longest.max(start.elapsed());
-            steps += 1;
-        }
-    });
-    println!(
-        "  {steps} steps, longest {:.2} ms; resident: {:.0} MB",
-        longest.as_secs_f64() * 1e3,
-        resident()
-    );
+    in_steps("removal from memory, all steps", || store.scrub(1000));
 
     let watchers = 10_000;
     let streams: Vec<_> = (0..watchers).map(|_| store.hub().open_stream()).collect();
@@ -245,5 +231,35 @@ fn main() {
         view.revision(),
         store.keys_held(),
         store.digest()
+    );
+    drop(view);
+
+    let watcher = store.hub().open_stream();
+    store.hub().create(watcher, &request);
+    let all = DeleteRange { key: key(0), range_end: key(keys), prev_kv: false };
+    let delete = command(&Op::DeleteRange(all));
+    timed("deletion of all keys with a watcher, as applied", 1, || {
+        apply(&mut store, &delete, Audience::Client)
+    });
+    in_steps("its tombstones, all steps", || store.scrub(1000));
+    in_steps("its events, all steps", || store.catch_up(1000));
+}
+
+/// Runs `step` until it has no more to do.
+fn in_steps(what: &str, mut step: impl FnMut() -> bool) {
+    let (mut steps, mut longest) = (0, std::time::Duration::ZERO);
+    timed(what, 1, || {
+        let mut more = true;
+        while more {
+            let start = Instant::now();
+            more = step();
+            longest = longest.max(start.elapsed());
+            steps += 1;
+        }
+    });
+    println!(
+        "  {steps} steps, longest {:.2} ms; resident: {:.0} MB",
+        longest.as_secs_f64() * 1e3,
+        resident()
     );
 }

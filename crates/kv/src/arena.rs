@@ -6,6 +6,9 @@
 //! order: watchers catch up, and the consistency hash is computed, by walking them. The price is that a chunk's
 //! memory is freed only once its live records have been moved (see `scrub`).
 //!
+//! The tombstones of a deferred deletion are the exception: their chunks are inserted later, into a gap that
+//! [`Arena::leave_gap`] has left.
+//!
 //! Sealed chunks are shared and immutable; only the tail, and a chunk that is being moved, are written. So a
 //! frozen copy shares all chunks but those two.
 //!
@@ -109,6 +112,24 @@ impl Header {
             put_varint(out, self.rev.main as u64);
         }
         out.extend_from_slice(&self.crc.to_le_bytes());
+    }
+
+    /// The header of a pair, without its checksum.
+    #[inline]
+    fn of(rev: Rev, tombstone: bool, pair: &KeyValue<'_>) -> Header {
+        Header { rev, tombstone, leased: pair.lease != 0, crc: 0, length: pair.encoded_len() }
+    }
+
+    /// Appends the whole record; returns its size and digest.
+    #[inline]
+    fn write_record(&self, pair: &KeyValue<'_>, out: &mut Vec<u8>) -> Accounts {
+        // The checksum covers bytes that are written after it, so it is filled in at the end.
+        self.encode(out);
+        let start = out.len();
+        pair.encode(out);
+        let crc = crc32c::crc32c(&out[start..]);
+        out[start - CRC_BYTES..start].copy_from_slice(&crc.to_le_bytes());
+        accounts(self.rev, self.tombstone, crc, self.length)
     }
 }
 
@@ -231,7 +252,17 @@ fn accounts(rev: Rev, tombstone: bool, crc: u32, length: usize) -> Accounts {
     let digest = mix(
         mix(content ^ u64::from(tombstone)).wrapping_add(mix(rev.main as u64 ^ u64::from(rev.sub) << 40))
     );
-    Accounts { size: length as u64 + VERSION_OVERHEAD_BYTES, digest }
+    Accounts { size: version_size(length), digest }
+}
+
+/// The size of a version whose pair has this length.
+pub(crate) fn version_size(length: usize) -> u64 {
+    length as u64 + VERSION_OVERHEAD_BYTES
+}
+
+/// The size of a key's tombstone.
+pub(crate) fn tombstone_size(key: &[u8]) -> u64 {
+    version_size(KeyValue { key, ..KeyValue::default() }.encoded_len())
 }
 
 /// The rough overhead of a version: header, index, allocator.
@@ -337,17 +368,23 @@ impl Arena {
 
     /// Appends a version and returns its size and digest; revisions must ascend.
     pub(crate) fn append(&mut self, rev: Rev, tombstone: bool, pair: &KeyValue<'_>) -> (At, Accounts) {
-        let length = pair.encoded_len();
-        let mut header = Header { rev, tombstone, leased: pair.lease != 0, crc: 0, length };
-        let at = self.begin(rev, tombstone, header.encoded_len() + length);
-        // The checksum covers bytes that are written after it, so it is filled in at the end.
-        let tail = &mut self.tail.bytes;
-        header.encode(tail);
-        let start = tail.len();
-        pair.encode(tail);
-        header.crc = crc32c::crc32c(&tail[start..]);
-        tail[start - CRC_BYTES..start].copy_from_slice(&header.crc.to_le_bytes());
-        (at, accounts(rev, tombstone, header.crc, length))
+        let header = Header::of(rev, tombstone, pair);
+        let at = self.begin(rev, tombstone, header.encoded_len() + header.length);
+        (at, header.write_record(pair, &mut self.tail.bytes))
+    }
+
+    /// Skips the revisions up to `last`, so that chunks with them can be inserted later.
+    pub(crate) fn leave_gap(&mut self, last: Rev) {
+        assert!(self.tail.last < last, "revisions ascend: {last:?} after {:?}", self.tail.last);
+        if !self.tail.bytes.is_empty() {
+            self.seal();
+        }
+        self.tail.last = last;
+    }
+
+    /// The position in the history of the first chunk with this revision or a later one.
+    pub(crate) fn position_of(&self, rev: Rev) -> usize {
+        self.order.partition_point(|sealed| sealed.last < rev)
     }
 
     /// Appends an encoded record.
@@ -431,6 +468,20 @@ impl Arena {
         at
     }
 
+    /// Writes a tombstone for a gap into the open chunk; returns its size and digest.
+    pub(crate) fn insert_tombstone(&mut self, rev: Rev, key: &[u8]) -> (At, Accounts) {
+        let moving = self.moving.as_mut().expect("a move was begun");
+        let (at, pair) =
+            (At::new(moving.id, moving.bytes.len(), true), KeyValue { key, ..KeyValue::default() });
+        moving.last = rev;
+        (at, Header::of(rev, true, &pair).write_record(&pair, &mut moving.bytes))
+    }
+
+    /// The size of the open chunk.
+    pub(crate) fn moved_bytes(&self) -> usize {
+        self.moving.as_ref().map_or(0, |moving| moving.bytes.len())
+    }
+
     /// Replaces the chunks at `positions` by the open chunk.
     pub(crate) fn end_move(&mut self, positions: std::ops::Range<usize>) {
         let mut moving = self.moving.take().expect("a move was begun");
@@ -455,18 +506,21 @@ impl Arena {
 
     /// The history from a main revision on, in order.
     pub(crate) fn history(&self, from: i64) -> impl Iterator<Item = (At, Record<'_>)> {
-        let start = self.order.partition_point(|sealed| sealed.last.main < from);
-        let ids = self.order[start..].iter().map(|sealed| sealed.id).chain([self.tail.id]);
+        self.history_at(Rev { main: from, sub: 0 }, 0).skip_while(move |(_, record)| record.main() < from)
+    }
+
+    /// The history from an offset of the chunk that has the revision `rev`.
+    pub(crate) fn history_at(&self, rev: Rev, mut offset: usize) -> impl Iterator<Item = (At, Record<'_>)> {
+        let ids = self.order[self.position_of(rev)..].iter().map(|sealed| sealed.id).chain([self.tail.id]);
         ids.flat_map(move |id| {
             let bytes = self.bytes(id);
-            let mut rest = bytes;
+            let mut rest = &bytes[std::mem::take(&mut offset)..];
             std::iter::from_fn(move || {
                 let offset = bytes.len() - rest.len();
                 let record = Record::parse(&mut rest)?;
                 Some((At::new(id, offset, record.tombstone), record))
             })
         })
-        .skip_while(move |(_, record)| record.main() < from)
     }
 
     /// The record at an offset of a chunk; `None` at its end.

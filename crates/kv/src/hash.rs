@@ -35,11 +35,11 @@ impl View {
     /// If the revision is above the current or below the compacted one.
     pub fn hash_kv(&self, revision: i64) -> Result<HashKv, OpError> {
         let until = self.resolve(revision)?;
-        Ok(self.hash_up_to(until, !self.has_keys_at(until)))
+        Ok(self.completed().hash_up_to(until, !self.has_keys_at(until)))
     }
 
     fn has_keys_at(&self, revision: i64) -> bool {
-        self.index.count(&self.arena, self.index.first(), self.index.end(), revision) > 0
+        self.count(self.index.first(), self.index.end(), revision) > 0
     }
 
     fn hash_up_to(&self, until: i64, none_present: bool) -> HashKv {
@@ -118,7 +118,7 @@ impl DueHash {
     /// Computes the hash. Reads everything, as [`View::hash_kv`].
     #[must_use]
     pub fn compute(&self) -> HashKv {
-        let DueHash { view, revision } = self;
+        let (view, revision) = (self.view.completed(), &self.revision);
         // Compaction keeps a deletion at its own revision, which etcd counts as something present.
         let mut last = view.arena.history(*revision).take_while(|(_, record)| record.main() == *revision);
         let is_empty = !view.has_keys_at(*revision) && !last.any(|(_, record)| record.tombstone);

@@ -46,9 +46,10 @@ pub struct History {
 }
 
 impl History {
-    /// Starts at the oldest version.
+    /// Starts at the oldest version. Completes deferred deletions in a copy, which may take long.
     #[must_use]
     pub fn new(view: Arc<View>) -> History {
+        let view = if view.deletions.is_empty() { view } else { Arc::new(view.completed().into_owned()) };
         History { chunks: view.arena.chunk_names(), view, chunk: 0, offset: 0 }
     }
 
@@ -172,10 +173,7 @@ impl Builder {
             leases.insert(id, Lease { ttl, remaining, ..Lease::default() });
         }
         for (_, slot) in view.index.slots(view.index.first(), view.index.end()) {
-            let record = view.arena.record(slot.head);
-            if record.lease() != 0 {
-                leases.attach(record.key(), 0, record.lease());
-            }
+            leases.attach(&view.arena.record(slot.head));
         }
         let mut mvcc = Mvcc::of(view, sum);
         let is_compacted = rest.compacted > COMPACTED_NEVER.max(0);

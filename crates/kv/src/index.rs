@@ -5,7 +5,7 @@
 //! version's record. So a million keys of 16 + 256 bytes take about 324 bytes each, in total; maps that own
 //! their keys need 80 bytes more (`docs/decisions.md`).
 //!
-//! Leaves are shared with frozen copies and copied on write. Each stores the number of its live keys and the
+//! Leaves are shared with frozen copies and copied on write. Each stores the weight of its live keys and the
 //! newest revision in it, so that counting a range at a recent revision reads leaves, not keys.
 
 use std::cmp::Ordering;
@@ -15,6 +15,7 @@ use std::sync::Arc;
 use crate::arena::{Arena, At, Few};
 use crate::leaf::{LEAF_SLOTS_MAX, Leaf, Search, common, equal_range};
 use crate::slot::{Slot, Trimmed, Version};
+use crate::weight::Weight;
 
 /// A leaf and its separator: a key that is at most its first and above all earlier ones.
 #[derive(Clone, Debug)]
@@ -34,6 +35,26 @@ impl Place {
     /// The position after a key; valid for [`Index::slots`].
     pub(crate) fn after(place: Place) -> Place {
         Place { slot: place.slot + 1, ..place }
+    }
+}
+
+/// Neighbouring slots of one leaf.
+#[derive(Clone, Copy)]
+pub(crate) struct Run<'a> {
+    pub(crate) leaf: &'a Leaf,
+    pub(crate) slots: &'a [Slot],
+    first: Place,
+}
+
+impl Run<'_> {
+    /// Whether these are all slots of the leaf.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.slots.len() == self.leaf.slots.len()
+    }
+
+    /// The position of one of the slots.
+    pub(crate) fn place(&self, number: usize) -> Place {
+        Place { slot: self.first.slot + number, ..self.first }
     }
 }
 
@@ -158,13 +179,32 @@ impl Index {
         before: Option<Version>,
     ) {
         match (place, before) {
-            (Ok(place), Some(before)) => self.push_version(place, main, at, before),
+            (Ok(place), Some(before)) => self.push_version(arena, place, main, at, before),
             (Err(place), None) => self.insert(arena, place, key, main, at),
             _ => unreachable!("a key that has a place has a version, and no other"),
         }
     }
 
-    fn push_version(&mut self, place: Place, main: i64, at: At, before: Version) {
+    /// Inserts a tombstone of the write at `main` after the oldest `earlier` versions of the key at `place`.
+    pub(crate) fn insert_tombstone(
+        &mut self,
+        arena: &Arena,
+        place: Place,
+        earlier: usize,
+        main: i64,
+        at: At,
+    ) {
+        let slot = self.slot(place);
+        if earlier == slot.len() {
+            let before = Version { main: arena.main(slot.head), at: slot.head };
+            return self.push_version(arena, place, main, at, before);
+        }
+        let slot = &mut Arc::make_mut(&mut self.branches[place.leaf].leaf).slots[place.slot];
+        let older = slot.older.as_mut().expect("a tombstone follows a version");
+        Arc::make_mut(older).insert(earlier, Version { main, at });
+    }
+
+    fn push_version(&mut self, arena: &Arena, place: Place, main: i64, at: At, before: Version) {
         let leaf = Arc::make_mut(&mut self.branches[place.leaf].leaf);
         let slot = &mut leaf.slots[place.slot];
         debug_assert_eq!(slot.head, before.at, "what comes before is the newest");
@@ -173,8 +213,8 @@ impl Index {
             None => slot.older = Some(Arc::new(vec![before])),
         }
         slot.head = at;
-        leaf.live = leaf.live + usize::from(!at.is_tombstone()) - usize::from(!before.at.is_tombstone());
-        leaf.newest = leaf.newest.max(main);
+        leaf.live -= Weight::of(&arena.record(before.at));
+        leaf.count_head(arena, main, at);
     }
 
     fn insert(&mut self, arena: &Arena, mut place: Place, key: &[u8], main: i64, at: At) {
@@ -183,8 +223,7 @@ impl Index {
         }
         let leaf = Arc::make_mut(&mut self.branches[place.leaf].leaf);
         leaf.insert(arena, place.slot, key, Slot::one(at));
-        leaf.live += usize::from(!at.is_tombstone());
-        leaf.newest = leaf.newest.max(main);
+        leaf.count_head(arena, main, at);
     }
 
     /// Splits a full leaf; returns the position that corresponds to `place` afterwards.
@@ -204,12 +243,13 @@ impl Index {
         let hints: Vec<u32> = leaf.hints.drain(seam..).collect();
         leaf.slots.shrink_to(seam + LEAF_SLOTS_MAX / 8);
         leaf.hints.shrink_to(seam + LEAF_SLOTS_MAX / 8);
-        let right_live = right.iter().filter(|slot| !slot.head.is_tombstone()).count();
+        arena.touch(right.iter().map(|slot| slot.head));
+        let right_live = right.iter().map(|slot| Weight::of(&arena.record(slot.head))).sum();
         leaf.live -= right_live;
         let left_last = arena.record(leaf.slots[seam - 1].head).key();
         let separator = separator(left_last, arena.record(right[0].head).key());
         let (prefix, newest) = (leaf.prefix.clone(), leaf.newest);
-        let mut right = Leaf { slots: right, hints, prefix, live: right_live, newest };
+        let mut right = Leaf { slots: right, hints, prefix, live: right_live, lease: leaf.lease, newest };
         leaf.sharpen(arena);
         right.sharpen(arena);
         // A key between the halves goes where the separator leads the next search.
@@ -254,7 +294,7 @@ impl Index {
     }
 
     /// Turns a position past the end of a leaf into the beginning of the next.
-    fn normal(&self, place: Place) -> Place {
+    pub(crate) fn normal(&self, place: Place) -> Place {
         match self.branches.get(place.leaf) {
             Some(branch) if place.slot >= branch.leaf.slots.len() => Place { leaf: place.leaf + 1, slot: 0 },
             _ => place,
@@ -285,52 +325,31 @@ impl Index {
         Place { leaf: self.branches.len(), slot: 0 }
     }
 
-    /// How many keys between two places exist at a main revision.
-    pub(crate) fn count(&self, arena: &Arena, from: Place, to: Place, main: i64) -> usize {
-        let mut count = 0;
-        for leaf in from.leaf..self.branches.len().min(to.leaf + 1) {
-            let it = &self.branches[leaf].leaf;
-            let low = if leaf == from.leaf { from.slot } else { 0 };
-            let high = if leaf == to.leaf { to.slot } else { it.slots.len() };
-            let current = it.newest <= main;
-            if current && low == 0 && high == it.slots.len() {
-                count += it.live;
-            } else if low < high {
-                let exists = |slot: &&Slot| match current {
-                    true => !slot.head.is_tombstone(),
-                    false => slot.live_at(arena, main).is_some(),
-                };
-                count += it.slots[low..high].iter().filter(exists).count();
-            }
-        }
-        count
+    /// The slots between two places, leaf by leaf.
+    pub(crate) fn runs(&self, from: Place, to: Place) -> impl Iterator<Item = Run<'_>> {
+        (from.leaf..self.branches.len().min(to.leaf + 1)).filter_map(move |number| {
+            let leaf = &*self.branches[number].leaf;
+            let low = if number == from.leaf { from.slot } else { 0 };
+            let high = if number == to.leaf { to.slot } else { leaf.slots.len() };
+            (low < high).then(|| Run {
+                leaf,
+                slots: &leaf.slots[low..high],
+                first: Place { leaf: number, slot: low },
+            })
+        })
     }
 
     /// The number of slots between two positions, dead ones included: a cheap upper bound for a range's size.
     /// Stops counting above `enough`.
     pub(crate) fn breadth(&self, from: Place, to: Place, enough: usize) -> usize {
         let mut breadth = 0;
-        for leaf in from.leaf..self.branches.len().min(to.leaf + 1) {
+        for run in self.runs(from, to) {
             if breadth > enough {
                 break;
             }
-            let slots = self.branches[leaf].leaf.slots.len();
-            let high = if leaf == to.leaf { to.slot } else { slots };
-            breadth += high.saturating_sub(if leaf == from.leaf { from.slot } else { 0 });
+            breadth += run.slots.len();
         }
         breadth
-    }
-
-    /// The number of leaves and slots that [`Index::count`] reads; stops counting in the same way.
-    pub(crate) fn counting(&self, from: Place, to: Place, main: i64, enough: usize) -> usize {
-        let mut looks = 0;
-        for branch in self.branches.iter().take(to.leaf + 1).skip(from.leaf) {
-            if looks > enough {
-                break;
-            }
-            looks += if branch.leaf.newest <= main { 1 } else { branch.leaf.slots.len() };
-        }
-        looks
     }
 
     /// How many keys there are, deleted ones with a version left included.
@@ -352,8 +371,7 @@ impl Index {
             leaf.slots.reserve_exact(LEAF_SLOTS_MAX);
             leaf.hints.reserve_exact(LEAF_SLOTS_MAX);
         }
-        leaf.live += usize::from(!slot.head.is_tombstone());
-        leaf.newest = leaf.newest.max(newest);
+        leaf.count_head(arena, newest, slot.head);
         let end = leaf.slots.len();
         leaf.insert(arena, end, key, slot);
     }

@@ -9,8 +9,9 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use crate::arena::Arena;
+use crate::arena::{Arena, At};
 use crate::slot::Slot;
+use crate::weight::Weight;
 
 /// The number of slots above which a leaf is split.
 pub(crate) const LEAF_SLOTS_MAX: usize = 512;
@@ -24,8 +25,10 @@ pub(crate) struct Leaf {
     /// For searching without reading records, which are scattered in memory.
     pub(crate) hints: Vec<u32>,
     pub(crate) prefix: SmallVec<[u8; 24]>,
-    /// How many of the keys are alive now.
-    pub(crate) live: usize,
+    /// The keys whose newest version is no tombstone.
+    pub(crate) live: Weight,
+    /// The lease of all those keys; 0 if they have none, or may have different ones.
+    pub(crate) lease: i64,
     /// The newest main revision in it.
     pub(crate) newest: i64,
 }
@@ -103,6 +106,21 @@ impl Leaf {
         }
         self.slots.insert(position, slot);
         self.hints.insert(position, hint(key, self.prefix.len()));
+    }
+
+    /// Counts a version, of the write at `main`, that has become its key's newest.
+    #[inline]
+    pub(crate) fn count_head(&mut self, arena: &Arena, main: i64, at: At) {
+        self.newest = self.newest.max(main);
+        if !at.is_tombstone() {
+            let record = arena.record(at);
+            if self.live.keys == 0 {
+                self.lease = record.lease();
+            } else if self.lease != 0 && self.lease != record.lease() {
+                self.lease = 0;
+            }
+            self.live += Weight::of(&record);
+        }
     }
 
     fn recompute(&mut self, arena: &Arena) {

@@ -3,13 +3,18 @@
 //! Expiry is not part of it: only the leader's clock decides that (`lessor`), and revokes the lease through the
 //! log. A key's record contains its lease, so the keys of each lease are rebuilt from the records when a
 //! snapshot is read.
+//!
+//! A deferred deletion of a range detaches its keys only as it writes their tombstones. Until then they are *stale*:
+//! still in [`Lease::keys`], but skipped by [`Leases::keys_after`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
-use crate::arena::mix;
+use crate::arena::{Record, mix};
 use crate::error::OpError;
+use crate::interval::Interval;
 use crate::op::LEASE_TTL_MAX;
+use crate::weight::Weight;
 
 /// A lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,12 +23,14 @@ pub struct Lease {
     pub ttl: i64,
     /// The remaining seconds at the last checkpoint; 0 if there was none since it was renewed.
     pub remaining: i64,
-    /// The attached keys, in order.
+    /// The attached keys, in order. Includes deleted ones while [`Store::is_deleting`](crate::Store::is_deleting).
     pub keys: BTreeSet<Box<[u8]>>,
+    /// The weight of `keys`.
+    pub(crate) weight: Weight,
 }
 
 impl Lease {
-    /// The attached keys after `key`, in order.
+    /// The elements of [`Lease::keys`] after `key`, in order.
     pub fn keys_after(&self, key: &[u8]) -> impl Iterator<Item = &[u8]> {
         self.keys.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).map(|key| &**key)
     }
@@ -35,6 +42,18 @@ pub struct Leases {
     leases: BTreeMap<i64, Lease>,
     /// The sum over all leases; the digest of the records covers their keys.
     digest: u64,
+    /// The deferred deletions of ranges, oldest first.
+    detaching: VecDeque<Detaching>,
+    /// Leases that an imported history names in a key, but does not have.
+    missing: BTreeSet<i64>,
+}
+
+/// A deleted range whose keys are not all detached yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Detaching {
+    keys: Interval,
+    /// Keys in it that were attached after the deletion.
+    newer: BTreeSet<Box<[u8]>>,
 }
 
 fn digest_of(id: i64, lease: &Lease) -> u64 {
@@ -116,16 +135,116 @@ impl Leases {
         true
     }
 
-    /// Moves a key from one lease to another; 0 for none.
-    pub(crate) fn attach(&mut self, key: &[u8], from: i64, to: i64) {
-        if from == to {
+    /// The keys of a lease after `key`, in order; none if there is no such lease.
+    pub fn keys_after<'a>(&'a self, id: i64, key: &[u8]) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        self.get(id).map(|lease| self.attached(lease, Bound::Excluded(key))).into_iter().flatten()
+    }
+
+    /// The keys of a lease from a bound on, without stale ones.
+    pub(crate) fn attached<'a>(
+        &'a self,
+        lease: &'a Lease,
+        from: Bound<&[u8]>,
+    ) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let mut keys = lease.keys.range::<[u8], _>((from, Bound::Unbounded));
+        std::iter::from_fn(move || {
+            loop {
+                let key = &**keys.next()?;
+                let Some(position) = self.stale_in(key) else { return Some(key) };
+                // Skips the whole run of stale keys.
+                let Detaching { keys: deleted, newer } = &self.detaching[position];
+                let newer = newer.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next();
+                keys = match newer.or(deleted.to.as_ref()) {
+                    Some(next) => lease.keys.range::<[u8], _>((Bound::Included(&**next), Bound::Unbounded)),
+                    None => Default::default(),
+                };
+            }
+        })
+    }
+
+    /// The position of the first deletion that has made a lease's key stale.
+    fn stale_in(&self, key: &[u8]) -> Option<usize> {
+        self.detaching.iter().position(|it| it.keys.contains(key) && !it.newer.contains(key))
+    }
+
+    /// The weight of a lease without its stale keys. Weighs the stale keys or the others, whichever are fewer.
+    pub(crate) fn attached_weight(&self, lease: &Lease, weigh: impl Fn(&[u8]) -> Weight) -> Weight {
+        let attached = || self.attached(lease, Bound::Unbounded);
+        let stale = || {
+            self.detaching.iter().enumerate().flat_map(|(position, it)| {
+                let keys = lease.keys.range::<[u8], _>(it.keys.bounds()).map(|key| &**key);
+                keys.filter(move |key| self.stale_in(key) == Some(position))
+            })
+        };
+        let fewer = stale().zip(attached()).count();
+        if attached().nth(fewer).is_none() {
+            return attached().map(weigh).sum();
+        }
+        let mut weight = lease.weight;
+        weight -= stale().map(weigh).sum();
+        weight
+    }
+
+    /// Whether every existing key whose record names this lease was attached to it.
+    pub(crate) fn has_all_keys(&self, id: i64) -> bool {
+        !self.missing.contains(&id)
+    }
+
+    /// Attaches the key of a new version to its lease, if it has one.
+    #[inline]
+    pub(crate) fn attach(&mut self, record: &Record<'_>) {
+        let id = record.lease();
+        if id == 0 {
             return;
         }
-        if let Some(lease) = self.leases.get_mut(&from) {
-            lease.keys.remove(key);
+        let Some(lease) = self.leases.get_mut(&id) else {
+            self.missing.insert(id);
+            return;
+        };
+        let key = record.key();
+        if lease.keys.insert(key.into()) {
+            lease.weight += Weight::of(record);
         }
-        if let Some(lease) = self.leases.get_mut(&to) {
-            lease.keys.insert(key.into());
+        for detaching in self.detaching.iter_mut().filter(|it| it.keys.contains(key)) {
+            detaching.newer.insert(key.into());
         }
+    }
+
+    /// Detaches the key of a version that is no longer current.
+    #[inline]
+    pub(crate) fn detach(&mut self, record: &Record<'_>) {
+        let id = record.lease();
+        if id != 0
+            && let Some(lease) = self.leases.get_mut(&id)
+            && lease.keys.remove(record.key())
+        {
+            lease.weight -= Weight::of(record);
+        }
+    }
+
+    /// A key's current version `old` is replaced by `new`.
+    #[inline]
+    pub(crate) fn replace(&mut self, old: &Record<'_>, new: &Record<'_>) {
+        let id = old.lease();
+        if id != new.lease() {
+            self.detach(old);
+            self.attach(new);
+        } else if id != 0
+            && let Some(lease) = self.leases.get_mut(&id)
+            && (self.missing.is_empty() || lease.keys.contains(old.key()))
+        {
+            lease.weight += Weight::of(new);
+            lease.weight -= Weight::of(old);
+        }
+    }
+
+    /// Makes all keys of an interval stale, until [`Leases::end_detaching`].
+    pub(crate) fn begin_detaching(&mut self, keys: Interval) {
+        self.detaching.push_back(Detaching { keys, newer: BTreeSet::new() });
+    }
+
+    /// All keys of the oldest deferred deletion of a range are detached.
+    pub(crate) fn end_detaching(&mut self) {
+        self.detaching.pop_front();
     }
 }

@@ -14,21 +14,25 @@
 //! - [`auth`]: users, roles and authorisation
 //! - [`lease`] and [`lessor`]: the replicated part of leases, and their expiry on the leader
 //! - [`watch`]: the watch hub
+//! - `deletion`, `live`, `weight`, `interval`: large deletions, whose tombstones are written later
 //! - `marks`: which of two writes wins where there is no total order
 //! - `mvcc`, `index` (`leaf`, `slot`), `arena`, [`record`]: versions, their index and their storage; `scrub`:
 //!   freeing memory after compaction
 
 mod arena;
 pub mod auth;
+mod deletion;
 pub mod error;
 mod fields;
 pub mod hash;
 pub mod history;
 mod index;
+mod interval;
 mod kept;
 mod leaf;
 pub mod lease;
 pub mod lessor;
+mod live;
 mod lookahead;
 mod marks;
 pub mod mutants;
@@ -49,6 +53,7 @@ mod txn_wire;
 pub mod validate;
 pub mod view;
 pub mod watch;
+mod weight;
 
 pub use error::OpError;
 pub use store::Store;

@@ -10,6 +10,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use synod_core::{NodeId, Stamp, Vector};
 
+use crate::interval::Interval;
 use crate::view::NO_END;
 
 /// The clock and origin of a write, which decide which of two writes is the last.
@@ -100,6 +101,14 @@ impl Convergent {
     /// it.
     pub(crate) fn wins(&self, key: &[u8], mark: Mark) -> bool {
         self.mark(key).is_none_or(|known| mark >= known)
+    }
+
+    /// Whether a write wins against the present state of every key in an interval.
+    pub(crate) fn wins_all(&self, keys: &Interval, mark: Mark) -> bool {
+        let mut later = self.ages.iter().rev().take_while(|(known, _)| *known > mark);
+        let overlaps = |range: &Swept| keys.overlaps(&Interval::of(&range.key, &range.range_end));
+        !later.any(|(_, key)| keys.contains(key))
+            && !self.ranges.iter().any(|range| range.mark > mark && overlaps(range))
     }
 
     pub(crate) fn note(&mut self, key: Bytes, mark: Mark) {

@@ -5,14 +5,20 @@
 //! each write also notes which versions a later compaction will remove: a version that is superseded at
 //! revision r goes when r is compacted, a tombstone of revision r when r + 1 is. A compaction subtracts these
 //! at once; the memory is freed later (`scrub`).
+//!
+//! A deferred deletion (`deletion`) updates the sizes at once, and the digests as its tombstones are written.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
-use crate::arena::{Accounts, Arena, At, Record, Rev};
+use crate::arena::{Accounts, Arena, At, Record, Rev, tombstone_size};
+use crate::deletion::{Deletion, Tombstone};
+use crate::interval::Interval;
+use crate::live::LATEST;
 use crate::lookahead::Lookahead;
 use crate::record::KeyValue;
 use crate::slot::Version;
 use crate::view::View;
+use crate::weight::Weight;
 
 /// The size and digest of the versions that become garbage when a revision is compacted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +45,8 @@ pub(crate) struct Mvcc {
     size: u64,
     /// The sum of the digests of those versions.
     digest: u64,
+    /// The number of keys that exist.
+    keys: usize,
     /// By ascending revision.
     doomed: VecDeque<Garbage>,
     /// The sum of their sizes.
@@ -78,6 +86,7 @@ impl Mvcc {
             view: View::empty(),
             size: 0,
             digest: 0,
+            keys: 0,
             doomed: VecDeque::new(),
             doomed_bytes: 0,
             lookahead: Lookahead::default(),
@@ -110,6 +119,7 @@ impl Mvcc {
         }
         doomed.sort_unstable_by_key(|(revision, _)| *revision);
         let mut mvcc = Mvcc {
+            keys: view.count(view.index.first(), view.index.end(), LATEST),
             view,
             size: sum.size,
             digest: sum.digest,
@@ -123,14 +133,32 @@ impl Mvcc {
         mvcc
     }
 
-    /// The size and digest of all kept versions.
+    /// The size of all kept versions.
+    pub(crate) fn size(&self) -> u64 {
+        self.size
+    }
+
+    /// The number of keys that exist.
+    pub(crate) fn keys(&self) -> usize {
+        self.keys
+    }
+
+    /// The size and digest of all kept versions. Completes deferred deletions in a copy.
     pub(crate) fn accounts(&self) -> Accounts {
-        Accounts { size: self.size, digest: self.digest }
+        if self.view.deletions.is_empty() {
+            return Accounts { size: self.size, digest: self.digest };
+        }
+        let (view, doomed) = (self.view.clone(), self.doomed.clone());
+        let mut copy = Mvcc { view, doomed, lookahead: Lookahead::default(), ..*self };
+        while !copy.view.deletions.is_empty() {
+            copy.write_tombstones(usize::MAX, None, |_| {});
+        }
+        copy.accounts()
     }
 
     /// The same, computed afresh from all versions: the running sums must equal it.
     pub(crate) fn audit(&self) -> Accounts {
-        let view = &self.view;
+        let view = self.view.completed();
         let mut sum = Accounts::default();
         for (_, slot) in view.index.slots(view.index.first(), view.index.end()) {
             let doomed = slot.doomed(&view.arena, view.compacted);
@@ -154,31 +182,83 @@ impl Mvcc {
         self.lookahead.prepare(&self.view, keys);
     }
 
-    /// Sets a key. `pair` has the key, value and lease; the other fields follow from the previous version.
-    pub(crate) fn put(&mut self, rev: Rev, mut pair: KeyValue<'_>) -> Change {
+    /// Sets a key. `pair` has the key, value and lease; the other fields follow from the previous version. Also returns
+    /// the previous version if a deferred deletion hides it.
+    pub(crate) fn put(&mut self, rev: Rev, mut pair: KeyValue<'_>) -> (Change, Option<At>) {
         let place = self.lookahead.find(&self.view, pair.key);
-        let View { arena, index, .. } = &mut self.view;
-        let old = place.ok().map(|place| Old::of(arena, index.slot(place).head));
+        let head = place.ok().map(|place| Old::of(&self.view.arena, self.view.index.slot(place).head));
+        let deleted_at =
+            head.and_then(|head| self.view.hidden_by(head.version.at, LATEST)).map(|it| it.rev.main);
+        // The deletion has noted a hidden version as superseded already.
+        let (old, hidden) = if deleted_at.is_some() { (None, head) } else { (head, None) };
         let before = old.filter(|old| !old.tombstone).map(|old| old.version.at);
         (pair.create, pair.version) = match old {
             Some(old) if !old.tombstone => (old.create, old.count + 1),
             _ => (rev.main, 1),
         };
         pair.modified = rev.main;
+        let View { arena, index, .. } = &mut self.view;
         let (at, accounts) = arena.append(rev, false, &pair);
-        index.push(arena, place, pair.key, rev.main, at, old.map(|old| old.version));
+        index.push(arena, place, pair.key, rev.main, at, head.map(|head| head.version));
         self.settle(old, rev.main, false, accounts);
-        Change { at, before }
+        self.keys += usize::from(before.is_none());
+        if deleted_at == Some(rev.main) {
+            // As in `settle`: its own write supersedes the tombstone.
+            let tombstone = Accounts { size: tombstone_size(pair.key), digest: 0 };
+            self.unnote(rev.main + 1, tombstone);
+            self.note(rev.main, tombstone);
+        }
+        (Change { at, before }, hidden.map(|hidden| hidden.version.at))
+    }
+
+    /// Deletes the existing keys of an interval that have `lease`, or all for 0, without writing their tombstones. The
+    /// first of these has the revision `rev`.
+    pub(crate) fn defer(&mut self, rev: Rev, keys: Interval, lease: i64, weight: Weight) {
+        let last =
+            u32::try_from(rev.sub as usize + weight.keys - 1).expect("fewer than 2^32 changes in one write");
+        self.view.arena.leave_gap(Rev { main: rev.main, sub: last });
+        self.view.deletions.push_back(Deletion { rev, left: weight.keys, keys, lease });
+        self.keys -= weight.keys;
+        self.size += weight.tombstone_bytes;
+        self.note(rev.main, Accounts { size: weight.bytes, digest: 0 });
+        self.note(rev.main + 1, Accounts { size: weight.tombstone_bytes, digest: 0 });
+    }
+
+    /// As [`View::write_tombstones`]; `gone` gets the deleted version of each key that was not put again since.
+    pub(crate) fn write_tombstones(
+        &mut self,
+        budget: usize,
+        candidates: Option<&mut BTreeSet<Box<[u8]>>>,
+        mut gone: impl FnMut(&Record<'_>),
+    ) {
+        let Some(main) = self.view.deletions.front().map(|deletion| deletion.rev.main) else { return };
+        // The digests that go when `main` is compacted, and when the next revision is.
+        let mut doomed = [0u64; 2];
+        self.view.write_tombstones(budget, candidates, |Tombstone { accounts, deleted, next_main }| {
+            self.digest = self.digest.wrapping_add(accounts.digest);
+            doomed[0] = doomed[0].wrapping_add(deleted.accounts_at(deleted.main()).digest);
+            let end = usize::from(next_main != Some(main));
+            doomed[end] = doomed[end].wrapping_add(accounts.digest);
+            if next_main.is_none() {
+                gone(&deleted);
+            }
+        });
+        for (revision, digest) in (main..).zip(doomed) {
+            match self.doomed.binary_search_by_key(&revision, |note| note.revision) {
+                Ok(place) => self.doomed[place].digest = self.doomed[place].digest.wrapping_add(digest),
+                // That revision was compacted in the meantime.
+                Err(_) => self.digest = self.digest.wrapping_sub(digest),
+            }
+        }
     }
 
     /// Deletes a key; `None` if it does not exist.
     pub(crate) fn delete(&mut self, rev: Rev, key: &[u8]) -> Option<Change> {
         let place = self.lookahead.find(&self.view, key).ok()?;
+        let head = self.view.live_in(self.view.index.slot(place), LATEST)?;
         let View { arena, index, .. } = &mut self.view;
-        let old = Old::of(arena, index.slot(place).head);
-        if old.tombstone {
-            return None;
-        }
+        let old = Old::of(arena, head);
+        self.keys -= 1;
         let (at, accounts) = arena.append(rev, true, &KeyValue { key, ..KeyValue::default() });
         index.push(arena, Ok(place), key, rev.main, at, Some(old.version));
         self.settle(Some(old), rev.main, true, accounts);

@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 use crate::arena::At;
 use crate::error::OpError;
 use crate::index::Place;
+use crate::live::COUNTED_AT_ONCE;
 use crate::op::{Content, RangeReply, RangeRequest, SortOrder, SortTarget};
 use crate::pairs::{Pairs, pair_len};
 use crate::record::{KeyValue, KvList};
@@ -23,9 +24,6 @@ use crate::view::View;
 /// The number of records that are prefetched: neighbouring keys' records are scattered in memory, and the cache
 /// misses of a group overlap.
 const AHEAD: usize = 32;
-
-/// The number of keys counted for the work of copying one pair.
-const COUNTED_AT_ONCE: usize = 8;
 
 /// The result of a range without its pairs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,7 +83,7 @@ impl View {
             return 0;
         }
         let (from, to) = self.span(&request.key, &request.range_end);
-        let found = self.index.slots(from, to).filter_map(|(_, slot)| self.live_in(slot, revision));
+        let found = self.live_between(from, to, revision).map(|(_, at)| at);
         let limited = !request.sorts() && !request.filters_revisions();
         let limit = usize::try_from(request.limit).ok().filter(|limit| limited && *limit > 0);
         let pairs = found.take(limit.unwrap_or(usize::MAX));
@@ -102,7 +100,7 @@ impl View {
         let (from, to) = self.span(&request.key, &request.range_end);
         let counting = || {
             let revision = self.resolve(request.revision).unwrap_or(self.revision);
-            self.index.counting(from, to, revision, enough.saturating_mul(COUNTED_AT_ONCE)) / COUNTED_AT_ONCE
+            self.counting(from, to, revision, enough.saturating_mul(COUNTED_AT_ONCE)) / COUNTED_AT_ONCE
         };
         if request.content == Content::CountOnly {
             return counting();
@@ -146,7 +144,7 @@ impl View {
         }
         let start = out.len();
         let (from, to) = self.span(&request.key, &request.range_end);
-        let count = |view: &View| view.index.count(&view.arena, from, to, revision) as i64;
+        let count = |view: &View| view.count(from, to, revision) as i64;
         if request.content == Content::CountOnly {
             summary.count = count(self);
             return Some(summary);
@@ -168,7 +166,7 @@ impl View {
             }
             return Some(summary);
         }
-        let mut found = self.index.slots(from, to).filter_map(|(_, slot)| self.live_in(slot, revision));
+        let mut found = self.live_between(from, to, revision).map(|(_, at)| at);
         let mut ahead = SmallVec::<[At; AHEAD]>::new();
         let mut left = if limit > 0 { limit } else { usize::MAX };
         loop {
@@ -196,8 +194,7 @@ impl View {
     fn choose(&self, request: &RangeRequest, from: Place, to: Place, revision: i64) -> (Vec<At>, usize) {
         let mut all = 0;
         let mut chosen = Vec::new();
-        for (_, slot) in self.index.slots(from, to) {
-            let Some(at) = self.live_in(slot, revision) else { continue };
+        for (_, at) in self.live_between(from, to, revision) {
             all += 1;
             if !request.filters_revisions() || passes(request, &self.arena.record(at).pair()) {
                 chosen.push(at);
@@ -275,13 +272,13 @@ impl RangeCursor {
         let (from, to) = view.span(&request.key, &request.range_end);
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         let (source, found, count) = if request.content == Content::CountOnly {
-            (Source::Walk { next: to, to }, 0, view.index.count(&view.arena, from, to, revision))
+            (Source::Walk { next: to, to }, 0, view.count(from, to, revision))
         } else if request.sorts() || request.filters_revisions() {
             let (list, count) = view.choose(request, from, to, revision);
             let found = list.len();
             (Source::Chosen { list: Arc::new(list), next: 0 }, found, count)
         } else {
-            let count = view.index.count(&view.arena, from, to, revision);
+            let count = view.count(from, to, revision);
             (Source::Walk { next: from, to }, count, count)
         };
         let left = found.min(limit);
@@ -358,9 +355,9 @@ impl RangeCursor {
                 *next += self.ahead.len();
             }
             Source::Walk { next, to } => {
-                for (place, slot) in view.index.slots(*next, *to) {
+                for (place, at) in view.live_between(*next, *to, self.revision) {
                     *next = Place::after(place);
-                    self.ahead.extend(view.live_in(slot, self.revision));
+                    self.ahead.push(at);
                     if self.ahead.len() == wanted {
                         break;
                     }

@@ -4,6 +4,8 @@
 //! exactly them. Only this one message is encoded by hand: key 1, create_revision 2, mod_revision 3, version 4,
 //! value 5, lease 6, in this order, without zero and empty fields.
 
+use std::sync::{Arc, LazyLock};
+
 use bytes::{BufMut, Bytes, BytesMut};
 pub use synod_core::wire::put_u64 as put_varint;
 
@@ -156,11 +158,23 @@ pub(crate) fn put_element(out: &mut impl BufMut, tag: u8, encoded: &[u8]) {
 }
 
 /// Encoded pairs, each an element of a repeated field, which can be appended to a reply without a change.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct KvList {
     bytes: Bytes,
+    /// Replaces `bytes` in a long list, which is encoded by the first thread that reads it.
+    deferred: Option<Arc<LazyLock<Bytes, Encoder>>>,
     count: usize,
 }
+
+type Encoder = Box<dyn FnOnce() -> Bytes + Send>;
+
+impl PartialEq for KvList {
+    fn eq(&self, other: &KvList) -> bool {
+        self.count == other.count && self.fields() == other.fields()
+    }
+}
+
+impl Eq for KvList {}
 
 impl KvList {
     /// Field 2: the pairs of a RangeResponse.
@@ -169,7 +183,13 @@ impl KvList {
     pub const DELETE_PREV_KVS: u8 = 0x1a;
 
     pub(crate) fn new(bytes: BytesMut, count: usize) -> KvList {
-        KvList { bytes: bytes.freeze(), count }
+        KvList { bytes: bytes.freeze(), deferred: None, count }
+    }
+
+    /// A list of `count` pairs that is encoded when it is first read.
+    pub(crate) fn deferred(count: usize, encode: impl FnOnce() -> Bytes + Send + 'static) -> KvList {
+        let encode: Encoder = Box::new(encode);
+        KvList { bytes: Bytes::new(), deferred: Some(Arc::new(LazyLock::new(encode))), count }
     }
 
     /// Checks a list from another replica: it must have `count` elements with this field tag, and nothing else.
@@ -182,13 +202,13 @@ impl KvList {
             rest = &rest[1..];
             KeyValue::parse(take_slice(&mut rest)?)?;
         }
-        rest.is_empty().then_some(KvList { bytes, count })
+        rest.is_empty().then_some(KvList { bytes, deferred: None, count })
     }
 
-    /// The elements with their field tags, to be appended to a message.
+    /// The elements with their field tags, to be appended to a message. For a large deletion the first call encodes them.
     #[must_use]
     pub fn fields(&self) -> &Bytes {
-        &self.bytes
+        self.deferred.as_deref().map_or(&self.bytes, LazyLock::force)
     }
 
     /// How many pairs.
@@ -205,7 +225,7 @@ impl KvList {
 
     /// The encoded pairs, one by one.
     pub fn encoded(&self) -> impl Iterator<Item = &[u8]> {
-        let mut rest: &[u8] = &self.bytes;
+        let mut rest: &[u8] = self.fields();
         std::iter::from_fn(move || {
             rest = rest.get(1..)?;
             take_slice(&mut rest)

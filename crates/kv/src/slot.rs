@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::arena::{Arena, At};
+use crate::arena::{Arena, At, Rev};
 
 /// An older version: its main revision and its record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +62,24 @@ impl Slot {
     /// The newest version at or before a main revision, if the key existed then.
     pub(crate) fn live_at(&self, arena: &Arena, main: i64) -> Option<At> {
         self.version_at(arena, main).filter(|at| !at.is_tombstone())
+    }
+
+    /// The newest version before a full revision, and the number of versions before it.
+    pub(crate) fn last_before(&self, arena: &Arena, rev: Rev) -> Option<(usize, At)> {
+        if arena.record(self.head).rev() < rev {
+            return Some((self.len() - 1, self.head));
+        }
+        let older = self.older.as_ref()?;
+        let number = older.partition_point(|version| arena.record(version.at).rev() < rev).checked_sub(1)?;
+        Some((number, older[number].at))
+    }
+
+    /// The main revision of the version with this number, counted from the oldest.
+    pub(crate) fn main_of(&self, arena: &Arena, number: usize) -> Option<i64> {
+        let older = self.older.as_ref().and_then(|older| older.get(number));
+        older
+            .map(|version| version.main)
+            .or_else(|| (number + 1 == self.len()).then(|| arena.main(self.head)))
     }
 
     /// The number of versions, oldest first, that a compaction at `compacted` removes: all before the newest at

@@ -199,7 +199,8 @@ impl Frozen for FrozenStore {
 
 impl FrozenStore {
     fn write_versions(&self, to: &mut Writer<'_>) -> io::Result<()> {
-        let View { arena, index, compacted, .. } = &self.view;
+        let view = self.view.completed();
+        let View { arena, index, compacted, .. } = &*view;
         let holds = Mutant::SnapshotHoldsCompacted.is_on();
         // Each key that has versions left, with the number of its compacted ones.
         let keys = || {
@@ -548,7 +549,7 @@ fn read_keys(
             previous = Some(key);
             index.append(arena, key, head.main(), slot);
             if is_leased {
-                leases.attach(key, 0, head.lease());
+                leases.attach(&head);
             }
         }
         read += counts.len();

@@ -14,6 +14,7 @@ use synod_core::Audience;
 
 use crate::arena::{At, Rev};
 use crate::error::OpError;
+use crate::interval::Interval;
 use crate::lease::Leases;
 use crate::mvcc::{Change, Mvcc};
 use crate::op::{
@@ -22,9 +23,13 @@ use crate::op::{
 };
 use crate::record::{KeyValue, KvList, put_element};
 use crate::view::{NO_END, View};
+use crate::weight::Weight;
 
 /// The number of keys above which a transaction's read is deferred, if that is enabled.
 const READ_AT_ONCE: usize = 512;
+
+/// Once a write has deleted all that it may at once, only deletions of this fraction of that are still immediate.
+const SMALL_DELETION_DIVISOR: usize = 16;
 
 /// What a put adds to the store's size, for the quota, without its key and value.
 const PUT_COST_BYTES: u64 = 256;
@@ -180,11 +185,22 @@ impl DeleteRange {
     }
 }
 
+/// Encodes deleted versions for a DeleteRangeResponse.
+fn previous_pairs(view: &View, versions: impl Iterator<Item = At>) -> BytesMut {
+    let mut out = BytesMut::new();
+    versions.for_each(|at| put_element(&mut out, KvList::DELETE_PREV_KVS, view.arena.record(at).kv));
+    out
+}
+
 /// A write in progress: all its changes get the same main revision.
 pub(crate) struct Writer<'a> {
     mvcc: &'a mut Mvcc,
     leases: &'a mut Leases,
     changes: &'a mut Vec<Change>,
+    /// The number of changes whose tombstones are deferred; they are not in `changes`.
+    deferred: usize,
+    /// Keys that a deletion removes at once.
+    keys_max: usize,
     audience: Audience,
     /// Whether reads of many keys are deferred.
     puts_off: bool,
@@ -197,10 +213,11 @@ impl<'a> Writer<'a> {
         mvcc: &'a mut Mvcc,
         leases: &'a mut Leases,
         changes: &'a mut Vec<Change>,
+        keys_max: usize,
         audience: Audience,
     ) -> Writer<'a> {
         assert!(changes.is_empty(), "one write at a time");
-        Writer { mvcc, leases, changes, audience, puts_off: false, frozen: None }
+        Writer { mvcc, leases, changes, deferred: 0, keys_max, audience, puts_off: false, frozen: None }
     }
 
     /// Defers reads of many keys, if `puts_off`.
@@ -227,12 +244,16 @@ impl<'a> Writer<'a> {
 
     /// The store's revision as the operations of this write see it.
     pub(crate) fn now(&self) -> i64 {
-        self.mvcc.view.revision + i64::from(!self.changes.is_empty())
+        self.mvcc.view.revision + i64::from(self.count() > 0)
+    }
+
+    /// The number of changes so far.
+    pub(crate) fn count(&self) -> usize {
+        self.changes.len() + self.deferred
     }
 
     fn next(&self) -> Rev {
-        let sub =
-            u32::try_from(self.changes.len()).expect("fewer changes than four thousand million in one write");
+        let sub = u32::try_from(self.count()).expect("fewer changes than four thousand million in one write");
         Rev { main: self.mvcc.view.revision + 1, sub }
     }
 
@@ -268,9 +289,18 @@ impl<'a> Writer<'a> {
 
     /// Gives a key the value and the lease of `pair`; returns its previous version, if it existed.
     pub(crate) fn set(&mut self, pair: KeyValue<'_>) -> Option<At> {
-        let change = self.mvcc.put(self.next(), pair);
-        let before = change.before.map(|at| self.mvcc.view.arena.record(at));
-        self.leases.attach(pair.key, before.map_or(0, |record| record.lease()), pair.lease);
+        let (change, hidden) = self.mvcc.put(self.next(), pair);
+        // Without leases there is nothing to attach to, and no record has to be read.
+        if !self.leases.is_empty() {
+            let arena = &self.mvcc.view.arena;
+            if let Some(hidden) = hidden {
+                self.leases.detach(&arena.record(hidden));
+            }
+            match change.before {
+                Some(before) => self.leases.replace(&arena.record(before), &arena.record(change.at)),
+                None => self.leases.attach(&arena.record(change.at)),
+            }
+        }
         self.changes.push(change);
         change.before
     }
@@ -280,6 +310,8 @@ impl<'a> Writer<'a> {
         let first = self.changes.len();
         if delete.range_end.is_empty() {
             self.delete(&delete.key);
+        } else if let Some(reply) = self.defer_range(delete) {
+            return reply;
         } else {
             let doomed: Vec<At> = self.mvcc.view.live_span(&delete.key, &delete.range_end).collect();
             let mut key = Vec::new();
@@ -290,6 +322,33 @@ impl<'a> Writer<'a> {
             }
         }
         self.deleted(first, delete.prev_kv)
+    }
+
+    /// Deletes the keys of an interval without writing their tombstones; `None`, with nothing changed, if they are few.
+    fn defer_range(&mut self, delete: &DeleteRange) -> Option<DeleteReply> {
+        let weight = self.mvcc.view.weigh(&delete.key, &delete.range_end);
+        let keys_max =
+            self.keys_max.saturating_sub(self.changes.len()).max(self.keys_max / SMALL_DELETION_DIVISOR);
+        if !self.mvcc.view.defers(weight, keys_max) {
+            return None;
+        }
+        let mut prev_kvs = KvList::default();
+        if self.wants(delete.prev_kv) {
+            let (view, delete) = (self.freeze(), delete.clone());
+            prev_kvs = KvList::deferred(weight.keys, move || {
+                previous_pairs(&view, view.live_span(&delete.key, &delete.range_end)).freeze()
+            });
+        }
+        let keys = Interval::of(&delete.key, &delete.range_end);
+        self.leases.begin_detaching(keys.clone());
+        self.defer(keys, 0, weight);
+        Some(DeleteReply { revision: self.now(), deleted: weight.keys as i64, prev_kvs })
+    }
+
+    /// As [`Mvcc::defer`].
+    pub(crate) fn defer(&mut self, keys: Interval, lease: i64, weight: Weight) {
+        self.mvcc.defer(self.next(), keys, lease, weight);
+        self.deferred += weight.keys;
     }
 
     /// Deletes those of these keys that exist.
@@ -304,12 +363,8 @@ impl<'a> Writer<'a> {
         let gone = &self.changes[first..];
         let mut prev_kvs = KvList::default();
         if self.wants(prev_kv) {
-            let mut out = BytesMut::new();
-            for change in gone {
-                let before = change.before.expect("a deletion has something before it");
-                put_element(&mut out, KvList::DELETE_PREV_KVS, self.encoded(before));
-            }
-            prev_kvs = KvList::new(out, gone.len());
+            let before = gone.iter().map(|change| change.before.expect("a deletion has something before it"));
+            prev_kvs = KvList::new(previous_pairs(&self.mvcc.view, before), gone.len());
         }
         DeleteReply { revision: self.now(), deleted: gone.len() as i64, prev_kvs }
     }
@@ -319,8 +374,7 @@ impl<'a> Writer<'a> {
         let rev = self.next();
         let Some(change) = self.mvcc.delete(rev, key) else { return };
         let before = change.before.expect("a deletion has something before it");
-        let lease = self.mvcc.view.arena.record(before).lease();
-        self.leases.attach(key, lease, 0);
+        self.leases.detach(&self.mvcc.view.arena.record(before));
         self.changes.push(change);
     }
 
@@ -333,7 +387,7 @@ impl<'a> Writer<'a> {
 
     /// The state in the middle of this write.
     fn freeze(&mut self) -> Arc<View> {
-        let changes = self.changes.len();
+        let changes = self.count();
         match &self.frozen {
             Some((then, view)) if *then == changes => view.clone(),
             _ => {

@@ -3,12 +3,13 @@
 //! The store reads from its [`View`] while it applies commands; snapshots, large ranges and hashes read from
 //! copies on other threads. Copies share chunks and leaves, so they take a few bytes for each thousand keys.
 
+use std::collections::VecDeque;
 use std::ops::Bound;
 
-use crate::arena::{Arena, At, Record};
+use crate::arena::{Arena, Record};
+use crate::deletion::Deletion;
 use crate::error::OpError;
 use crate::index::{Index, Place};
-use crate::slot::Slot;
 
 /// The revision of an empty store; the first write gets the next.
 pub const REVISION_FIRST: i64 = 1;
@@ -22,6 +23,8 @@ pub const COMPACTED_NEVER: i64 = -1;
 pub struct View {
     pub(crate) arena: Arena,
     pub(crate) index: Index,
+    /// Deletions whose tombstones are not written yet, oldest first.
+    pub(crate) deletions: VecDeque<Deletion>,
     pub(crate) revision: i64,
     pub(crate) compacted: i64,
 }
@@ -34,6 +37,7 @@ impl View {
         View {
             arena: Arena::new(),
             index: Index::default(),
+            deletions: VecDeque::new(),
             revision: REVISION_FIRST,
             compacted: COMPACTED_NEVER,
         }
@@ -83,39 +87,11 @@ impl View {
         (from, to.max(from))
     }
 
-    /// A slot's version at a main revision, if its key existed then.
-    pub(crate) fn live_in(&self, slot: &Slot, main: i64) -> Option<At> {
-        if main >= self.arena.newest() {
-            // Nothing in the leaf is newer, so the newest version is the right one, and its record need not be
-            // read.
-            return (!slot.head.is_tombstone()).then_some(slot.head);
-        }
-        slot.live_at(&self.arena, main)
-    }
-
-    /// The key's record at a main revision, if it existed then.
-    pub(crate) fn live_at(&self, key: &[u8], main: i64) -> Option<Record<'_>> {
-        let at = self.live_in(self.index.get(&self.arena, key)?, main)?;
-        Some(self.arena.record(at))
-    }
-
-    /// The key's current record, if it exists.
-    pub(crate) fn live(&self, key: &[u8]) -> Option<Record<'_>> {
-        let slot = self.index.get(&self.arena, key)?;
-        (!slot.head.is_tombstone()).then(|| self.arena.record(slot.head))
-    }
-
-    /// The current versions of the keys in a request's interval.
-    pub(crate) fn live_span(&self, key: &[u8], range_end: &[u8]) -> impl Iterator<Item = At> {
-        let (from, to) = self.span(key, range_end);
-        self.index.slots(from, to).map(|(_, slot)| slot.head).filter(|at| !at.is_tombstone())
-    }
-
-    /// The previous pair of a change, as watch events contain it: none for a creation, or if that version was
-    /// compacted.
-    pub(crate) fn before(&self, record: &Record<'_>) -> Option<Record<'_>> {
+    /// The previous pair of a change, as watch events contain it: none for a creation, or if that version is
+    /// below `compacted`.
+    pub(crate) fn before(&self, record: &Record<'_>, compacted: i64) -> Option<Record<'_>> {
         let main = record.main();
-        if main - 1 < self.compacted || (!record.tombstone && record.pair().version == 1) {
+        if main - 1 < compacted || (!record.tombstone && record.pair().version == 1) {
             return None;
         }
         self.live_at(record.key(), main - 1)

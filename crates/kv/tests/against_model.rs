@@ -234,6 +234,10 @@ fn run(seed: u64, steps: u64, value_max: u64) {
     let mut draw = Draw { rng: Rng::new(seed), value_max };
     let mut model = Model::new();
     let (mut store, mut twin) = (Store::new(), Store::new());
+    // With two seeds of three, nearly every deletion is deferred, and its tombstones are written slowly.
+    let (keys_at_once, scrub_one_in) = [(usize::MAX, 2), (0, 8), (1, 3)][seed as usize % 3];
+    store.limit_keys_at_once(keys_at_once);
+    twin.limit_keys_at_once(seed as usize % 2 * 100);
     let mut watching = Watching::default();
     let mut at = Index::ZERO;
     for step in 0..steps {
@@ -252,13 +256,15 @@ fn run(seed: u64, steps: u64, value_max: u64) {
         assert_eq!(reply.revision, model.revision, "{} {op:?}", context());
         assert_eq!((store.revision(), store.compacted()), (model.revision, model.compacted));
         // One replica frees compacted versions eagerly, the other now and then: no reply may show it.
-        while draw.one_in(2) && store.scrub(1 + draw.below(3) as usize) {}
+        while draw.one_in(scrub_one_in) && store.scrub(1 + draw.below(3) as usize) {}
         if draw.one_in(50) {
             while twin.scrub(100) {}
         }
         assert_eq!(store.digest(), store.digest_audited(), "{} {op:?}", context());
         assert_eq!(store.digest(), twin.digest(), "{} {op:?}", context());
+        assert_eq!(store.keys(), model.at(model.revision).len(), "{}", context());
         check_range(&mut store, &model, &draw.range(&model), &mut draw);
+        check_range(&mut twin, &model, &draw.range(&model), &mut draw);
         let revision = draw.revision(&model);
         let hash = store.view().hash_kv(revision);
         assert_eq!(hash, twin.view().hash_kv(revision), "{}", context());
@@ -269,6 +275,7 @@ fn run(seed: u64, steps: u64, value_max: u64) {
             assert_eq!(bytes, snapshot_of(&twin), "{}: snapshots are canonical", context());
             let digest = twin.digest();
             twin = Store::new();
+            twin.limit_keys_at_once(seed as usize % 2 * 100);
             twin.restore(&SnapshotRef::in_memory(at, bytes.clone())).expect("a sound snapshot");
             assert_eq!(twin.digest(), digest, "{}", context());
             assert_eq!(snapshot_of(&twin), bytes, "{}: read back and written again", context());
@@ -277,10 +284,10 @@ fn run(seed: u64, steps: u64, value_max: u64) {
                 store.restore(&SnapshotRef::in_memory(at, bytes)).expect("a sound snapshot");
             }
         }
-        for (id, lease) in store.leases().iter() {
+        for (id, _) in store.leases().iter() {
             let attached: Vec<_> =
                 model.at(model.revision).into_values().filter(|pair| pair.lease == id).collect();
-            let keys: Vec<&[u8]> = lease.keys.iter().map(|key| &**key).collect();
+            let keys: Vec<&[u8]> = store.leases().keys_after(id, b"").collect();
             assert_eq!(keys, attached.iter().map(|pair| &pair.key[..]).collect::<Vec<_>>(), "{}", context());
         }
         watching.step(&mut store, &model, &mut draw.rng, &context());

@@ -256,3 +256,20 @@ fn root_stays() {
     assert_eq!(change(AuthOp::Disable), Ok(0));
     assert_eq!(change(revoke()), Ok(1));
 }
+
+/// Keys that a large deletion has removed no longer restrict who may use their lease, even before their tombstones are
+/// written; a key that is put again does.
+#[test]
+fn deleted_keys_do_not_guard_their_lease() {
+    let mut store = guarded();
+    store.limit_keys_at_once(0);
+    let now = store.auth().revision();
+    let use_lease = signed("u", now, Op::Put(Put { lease: 7, ..put("a1") }));
+    assert_eq!(apply(&mut store, &use_lease), Err(OpError::PermissionDenied));
+    let delete = DeleteRange { key: "x".into(), range_end: "zz".into(), prev_kv: false };
+    apply(&mut store, &signed("root", now, Op::DeleteRange(delete))).expect("root may");
+    assert!(apply(&mut store, &use_lease).is_ok());
+    apply(&mut store, &signed("root", now, Op::Put(Put { lease: 7, ..put("z") }))).expect("root may");
+    assert_eq!(apply(&mut store, &use_lease), Err(OpError::PermissionDenied));
+    assert!(store.is_deleting());
+}

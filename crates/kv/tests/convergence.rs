@@ -146,6 +146,9 @@ fn run(seed: u64) {
     let mut casts: Vec<Cast> = Vec::new();
     for step in 0..120u64 {
         let number = rng.below(3) as usize;
+        // Replicas defer different deletions.
+        peers[number].store.limit_keys_at_once(number);
+        peers[number].store.scrub(1);
         match rng.below(20) {
             0..8 => {
                 let peer = &mut peers[number];

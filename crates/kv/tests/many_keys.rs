@@ -1,6 +1,8 @@
 //! Many keys of many shapes, so that leaves split, shrink and disappear, and chunks are moved: compared with
 //! ordered maps.
 
+mod deferring;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;

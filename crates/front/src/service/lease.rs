@@ -85,7 +85,7 @@ impl<B: Backend> Service<B> {
     fn check_lease(&self, who: &Requester, touch: Touch, id: i64) -> Result<(), OpError> {
         let store = self.backend.store().read();
         who.check(&store, |auth, caller| {
-            let has_keys = store.leases().get(id).is_some_and(|lease| lease.keys_after(b"").next().is_some());
+            let has_keys = store.leases().keys_after(id, b"").next().is_some();
             match has_keys && auth.administer(caller).is_err() {
                 true => auth.lease(caller, touch, store.leases(), id),
                 false => Ok(()),
@@ -98,9 +98,9 @@ impl<B: Backend> Service<B> {
         let mut keys: Vec<Bytes> = Vec::new();
         loop {
             let before = keys.len();
-            if let Some(lease) = self.backend.store().read().leases().get(id) {
-                let last = keys.last().cloned().unwrap_or_default();
-                keys.extend(lease.keys_after(&last).take(AT_A_TIME).map(Bytes::copy_from_slice));
+            {
+                let (store, last) = (self.backend.store().read(), keys.last().cloned().unwrap_or_default());
+                keys.extend(store.leases().keys_after(id, &last).take(AT_A_TIME).map(Bytes::copy_from_slice));
             }
             if keys.len() < before + AT_A_TIME {
                 return keys;

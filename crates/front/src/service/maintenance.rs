@@ -30,6 +30,9 @@ pub const SECTOR_BYTES: u64 = 512;
 /// What Status reports of an empty store: a page, which the smallest snapshot has, too.
 const EMPTY_BYTES: u64 = 4096;
 
+/// Keys of a large deletion that the Hash call completes before it yields.
+const DELETION_STEP_KEYS: usize = 500;
+
 impl<B: Backend> Service<B> {
     pub(super) fn status(&self, body: Bytes) -> Result<Payload, Status> {
         let _: pb::StatusRequest = decode(body)?;
@@ -115,6 +118,11 @@ impl<B: Backend> Service<B> {
     /// A hash of the whole state, for tests. As in etcd, it is not comparable between versions.
     pub(super) async fn hash(&self, body: Bytes) -> Result<Payload, Status> {
         let _: pb::HashRequest = decode(body)?;
+        // Computing the digest during a large deletion would block the event loop.
+        while self.backend.store().read().is_deleting() {
+            self.backend.store().write().scrub(DELETION_STEP_KEYS);
+            tokio::task::yield_now().await;
+        }
         let store = self.backend.store().read();
         let digest = store.digest();
         let header = Some(self.header(store.revision()).message());

@@ -4,6 +4,8 @@
 //! nothing about the compares. A put with a lease needs write permission for all keys of that lease, because
 //! revoking the lease deletes them.
 
+use std::ops::Bound;
+
 use super::rights::{Rights, Touch};
 use super::{Auth, Caller};
 use crate::error::OpError;
@@ -86,10 +88,12 @@ impl Auth {
     /// As [`Auth::touch`].
     pub fn lease(&self, caller: &Caller, touch: Touch, leases: &Leases, id: i64) -> Result<(), OpError> {
         self.known(caller)?;
-        let Some(lease) = leases.get(id).filter(|lease| self.state.enabled && !lease.keys.is_empty()) else {
-            return Ok(());
+        let Some(lease) = leases.get(id).filter(|_| self.state.enabled) else { return Ok(()) };
+        let first = |from: Bound<&[u8]>| leases.attached(lease, from).next();
+        let allowed = match self.rights(&caller.name) {
+            Some(rights) => rights.allow_all(touch, first),
+            None => first(Bound::Unbounded).is_none(),
         };
-        let allowed = self.rights(&caller.name).is_some_and(|rights| rights.allow_all(touch, &lease.keys));
         if allowed { Ok(()) } else { Err(OpError::PermissionDenied) }
     }
 

@@ -3,7 +3,6 @@
 //! Overlapping and adjacent intervals are merged. So a request's interval is allowed exactly if a single merged
 //! one contains it, even if no single permission does; and a lookup is a binary search.
 
-use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -80,10 +79,10 @@ impl Intervals {
         self.end_around(key).is_some()
     }
 
-    /// Whether all keys of a set are included. Looks up one key for each interval.
-    fn hold_all(&self, keys: &BTreeSet<Box<[u8]>>) -> bool {
+    /// Whether all keys of a set are included; `first` finds its first key from a bound on, once for each interval.
+    fn hold_all<'k>(&self, first: impl Fn(Bound<&[u8]>) -> Option<&'k [u8]>) -> bool {
         let mut from = Bound::Unbounded;
-        while let Some(key) = keys.range::<[u8], _>((from, Bound::Unbounded)).next() {
+        while let Some(key) = first(from) {
             match self.end_around(key) {
                 None => return false,
                 Some(None) => return true,
@@ -133,9 +132,13 @@ impl Rights {
 }
 
 impl Rights {
-    /// Whether all of these keys may be accessed.
-    pub(super) fn allow_all(&self, touch: Touch, keys: &BTreeSet<Box<[u8]>>) -> bool {
-        self.is_root || self.held(touch).hold_all(keys)
+    /// Whether all keys of a set may be accessed; `first` finds its first key from a bound on.
+    pub(super) fn allow_all<'k>(
+        &self,
+        touch: Touch,
+        first: impl Fn(Bound<&[u8]>) -> Option<&'k [u8]>,
+    ) -> bool {
+        self.is_root || self.held(touch).hold_all(first)
     }
 
     fn held(&self, touch: Touch) -> &Intervals {
@@ -148,6 +151,8 @@ impl Rights {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     fn rights(permissions: &[(&'static str, &'static str, Access)]) -> Rights {
@@ -217,9 +222,12 @@ mod tests {
             let single = |key: u8| {
                 held.iter().any(|(start, end)| *start <= key && (key < *end || (*end == 21 && start < end)))
             };
-            let keys = (0..next(5)).map(|_| Box::from([next(21) as u8])).collect();
+            let keys: BTreeSet<Box<[u8]>> = (0..next(5)).map(|_| Box::from([next(21) as u8])).collect();
             assert_eq!(
-                merged.hold_all(&keys),
+                merged.hold_all(|from| keys
+                    .range::<[u8], _>((from, Bound::Unbounded))
+                    .next()
+                    .map(|key| &**key)),
                 keys.iter().all(|key| merged.hold_key(key)),
                 "{held:?} {keys:?}"
             );

@@ -29,6 +29,7 @@ use synod_core::{Audience, Command, Index, NodeId, Stamp, Vector, Wire};
 use super::Store;
 use crate::arena::mix;
 use crate::error::OpError;
+use crate::interval::Interval;
 use crate::marks::{Convergent, Mark, Swept};
 use crate::op::{
     DeleteRange, DeleteReply, Op, OpReply, Put, PutReply, Reply, Txn, TxnOp, TxnOpReply, TxnReply,
@@ -286,24 +287,28 @@ impl Convergent {
     }
 
     fn delete(&mut self, writer: &mut Writer<'_>, delete: &DeleteRange, mark: Mark) -> DeleteReply {
-        let mut doomed: Vec<Bytes> = Vec::new();
-        if delete.range_end.is_empty() {
-            if self.wins(&delete.key, mark) {
-                let key = Bytes::copy_from_slice(&delete.key);
-                self.note(key.clone(), mark);
-                doomed.push(key);
-            }
+        let mut reply = if self.wins_all_of(delete, mark) {
+            writer.delete_range(delete)
         } else {
-            doomed.extend(
-                writer.live_keys(delete).filter(|key| self.wins(key, mark)).map(Bytes::copy_from_slice),
-            );
-            let (key, range_end) = (&delete.key, &delete.range_end);
-            let (key, range_end) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(range_end));
-            self.sweep(Swept { key, range_end, mark });
+            let doomed = writer.live_keys(delete).filter(|key| self.wins(key, mark));
+            let doomed: Vec<Bytes> = doomed.map(Bytes::copy_from_slice).collect();
+            writer.delete_keys(&doomed, delete.prev_kv)
+        };
+        let key = Bytes::copy_from_slice(&delete.key);
+        if !delete.range_end.is_empty() {
+            self.sweep(Swept { key, range_end: Bytes::copy_from_slice(&delete.range_end), mark });
+        } else if self.wins(&key, mark) {
+            self.note(key, mark);
         }
-        let mut reply = writer.delete_keys(&doomed, delete.prev_kv);
         reply.revision = writer.next_revision();
         reply
+    }
+
+    fn wins_all_of(&self, delete: &DeleteRange, mark: Mark) -> bool {
+        match delete.range_end.is_empty() {
+            true => self.wins(&delete.key, mark),
+            false => self.wins_all(&Interval::of(&delete.key, &delete.range_end), mark),
+        }
     }
 
     fn txn(&mut self, writer: &mut Writer<'_>, txn: &Txn, mark: Mark, audience: Audience) -> TxnReply {

@@ -110,6 +110,7 @@ impl Store {
         self.clients = state.clients;
         self.set_auth(state.auth);
         self.scrub = Scrub::default();
+        self.deferred.abandon();
         self.frozen = Weak::new();
         // A leader never restores another replica's snapshot. If this replica leads after all, it is promoted
         // again.

@@ -6,7 +6,7 @@
 //!
 //! Replicated state: versions, leases, alarms, members' attributes, the quota, the last applied position, the
 //! table of exactly-once requests, users and roles. Local state: watchers, the expiry of leases, logins, and
-//! the progress of freeing compacted versions.
+//! the progress of deferred work.
 //!
 //! While authentication is enabled, the caller is checked before that: see [`auth`](crate::auth).
 //!
@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `machine` | the interface for the replica: commands in, snapshots out and in |
 //! | `plain` | the short way for puts that cannot be refused |
+//! | `deferred` | work in small steps between commands; the revocation of leases |
 //! | `once` | exactly-once requests |
 //! | `auth` | users and roles |
 //! | `convergent` | the store without a total order of commands |
@@ -23,6 +24,7 @@
 
 mod auth;
 mod convergent;
+mod deferred;
 mod founding;
 mod import;
 mod machine;
@@ -35,6 +37,7 @@ use std::sync::{Arc, Weak};
 
 use synod_core::{Audience, Command, Index, NodeId, Wire};
 
+use self::deferred::Deferred;
 use crate::arena::{Accounts, mix};
 use crate::auth::Directory;
 use crate::error::OpError;
@@ -70,6 +73,7 @@ pub struct Store {
     pub(crate) quota: u64,
     pub(crate) applied: Index,
     pub(crate) scrub: Scrub,
+    deferred: Deferred,
     /// The table of applied exactly-once requests.
     pub(crate) clients: Clients,
     /// Their replies, if enabled.
@@ -108,6 +112,7 @@ impl Store {
             quota: QUOTA_BYTES_DEFAULT,
             applied: Index::ZERO,
             scrub: Scrub::default(),
+            deferred: Deferred::default(),
             clients: Clients::default(),
             answers: None,
             puts_off_reads: false,
@@ -271,11 +276,13 @@ impl Store {
         let mut changes = std::mem::take(&mut self.changes);
         // Replies to exactly-once requests are compared between replicas, and so must be complete.
         let puts_off = self.puts_off_reads && self.answers.is_none();
-        let writer = Writer::new(&mut self.mvcc, &mut self.leases, &mut changes, audience);
-        let reply = work(&mut writer.putting_off(puts_off));
-        if !changes.is_empty() {
+        let keys_max = self.deferred.keys_max;
+        let mut writer = Writer::new(&mut self.mvcc, &mut self.leases, &mut changes, keys_max, audience)
+            .putting_off(puts_off);
+        let reply = work(&mut writer);
+        if writer.count() > 0 {
             self.mvcc.view.revision += 1;
-            self.hub.publish(&self.mvcc.view, &changes);
+            self.publish(&changes);
             changes.clear();
         }
         self.changes = changes;
@@ -290,10 +297,13 @@ impl Store {
     ) -> R {
         let mut changes = std::mem::take(&mut self.changes);
         let convergent = self.convergent.as_mut().expect("only a convergent store takes stamps");
-        let reply =
-            work(&mut Writer::new(&mut self.mvcc, &mut self.leases, &mut changes, audience), convergent);
+        let keys_max = self.deferred.keys_max;
+        let reply = work(
+            &mut Writer::new(&mut self.mvcc, &mut self.leases, &mut changes, keys_max, audience),
+            convergent,
+        );
         self.mvcc.view.revision += 1;
-        self.hub.publish(&self.mvcc.view, &changes);
+        self.publish(&changes);
         changes.clear();
         self.changes = changes;
         reply
@@ -336,14 +346,6 @@ impl Store {
             self.lessor.granted(id, lease);
         }
         Ok(OpReply::LeaseGrant { id, ttl })
-    }
-
-    fn lease_revoke(&mut self, id: i64) -> Result<OpReply, OpError> {
-        let lease = self.leases.revoke(id).ok_or(OpError::LeaseNotFound)?;
-        self.lessor.revoked(id);
-        let kept = if Mutant::LeaseLeavesKeys.is_on() { lease.keys.len() } else { 0 };
-        self.write(Audience::None, |writer| lease.keys.iter().skip(kept).for_each(|key| writer.delete(key)));
-        Ok(OpReply::LeaseRevoke)
     }
 
     fn alarm(&mut self, action: AlarmAction) -> Vec<Alarm> {
@@ -460,24 +462,6 @@ impl Store {
         self.hub.census()
     }
 
-    /// Sends events to watchers that lag behind, reading at most `budget` versions. Returns true if there is
-    /// more to do.
-    pub fn catch_up(&mut self, budget: usize) -> bool {
-        self.hub.catch_up(&self.mvcc.view, budget)
-    }
-
-    /// Frees compacted versions: one step that reads `budget` keys, or moves about a megabyte at most. Returns
-    /// true if there is more to do. No reply depends on it.
-    pub fn scrub(&mut self, budget: usize) -> bool {
-        self.scrub.step(&mut self.mvcc, budget)
-    }
-
-    /// Whether compacted versions are still in memory.
-    #[must_use]
-    pub fn is_scrubbing(&self) -> bool {
-        !self.scrub.is_idle()
-    }
-
     /// The active alarms.
     #[must_use]
     pub fn alarms(&self) -> &BTreeSet<Alarm> {
@@ -500,7 +484,7 @@ impl Store {
     /// replicas, and limited by the quota.
     #[must_use]
     pub fn size(&self) -> u64 {
-        self.mvcc.accounts().size + self.convergent.as_ref().map_or(0, Convergent::bytes)
+        self.mvcc.size() + self.convergent.as_ref().map_or(0, Convergent::bytes)
     }
 
     /// The size of all records in this replica's memory, compacted ones included.
@@ -512,8 +496,7 @@ impl Store {
     /// The number of keys that exist.
     #[must_use]
     pub fn keys(&self) -> usize {
-        let View { index, arena, revision, .. } = &self.mvcc.view;
-        index.count(arena, index.first(), index.end(), *revision)
+        self.mvcc.keys()
     }
 
     /// The number of keys in this replica's memory, including deleted ones with a tombstone.
@@ -523,7 +506,7 @@ impl Store {
     }
 
     /// A digest of the whole replicated state: equal states have equal digests on every machine. Cheap enough
-    /// to compare after every command.
+    /// to compare after every command, except while [`Store::is_deleting`].
     #[must_use]
     pub fn digest(&self) -> u64 {
         self.digest_with(self.mvcc.accounts())

@@ -39,7 +39,7 @@ impl Store {
             ClientRequest::Lease(id) => {
                 let lease = self.leases().get(*id);
                 let lease = lease.map(|lease| {
-                    (lease.ttl, lease.keys.iter().map(|key| Bytes::copy_from_slice(key)).collect())
+                    (lease.ttl, self.leases.keys_after(*id, b"").map(Bytes::copy_from_slice).collect())
                 });
                 self.reply(Ok(OpReply::Lease(lease)))
             }

@@ -50,6 +50,7 @@ impl Hub {
     /// The store took a state from another history, which begins with `view.revision`. Every watcher that has
     /// seen the old history, or waits for it, gets a compaction error. Watchers of future revisions stay.
     pub(crate) fn history_ended(&mut self, view: &View) {
+        self.unpin_history();
         self.revision = view.revision;
         self.compacted = view.compacted;
         let cut: Vec<WatcherId> =
@@ -76,6 +77,7 @@ impl Hub {
 
     /// The store took another state from the same history: all watchers continue at their revision.
     pub(crate) fn history_replaced(&mut self, view: &View) {
+        self.unpin_history();
         // Synced watchers had everything up to the revision before.
         let present = self.revision;
         for watcher in self.watchers.values_mut().filter(|watcher| matches!(watcher.state, State::Synced(_)))

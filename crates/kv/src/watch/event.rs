@@ -31,6 +31,9 @@ impl EventBatch {
     /// fragment holds at least one event. For watchers with the `fragment` option.
     #[must_use]
     pub fn fragments(batches: &[Arc<EventBatch>], bytes_max: usize) -> Vec<Bytes> {
+        if let [batch] = batches {
+            return batch.slices(bytes_max);
+        }
         let mut pieces = Vec::new();
         let mut piece = BytesMut::new();
         for batch in batches {
@@ -43,6 +46,18 @@ impl EventBatch {
         }
         if !piece.is_empty() {
             pieces.push(piece.freeze());
+        }
+        pieces
+    }
+
+    /// [`EventBatch::fragments`] without copying: the batch of a large deletion may have hundreds of megabytes.
+    fn slices(&self, bytes_max: usize) -> Vec<Bytes> {
+        let (mut pieces, mut start, mut ends) = (Vec::new(), 0, &self.ends[..]);
+        while !ends.is_empty() {
+            let events = ends.partition_point(|end| *end as usize - start <= bytes_max).max(1);
+            let end = ends[events - 1] as usize;
+            pieces.push(self.bytes.slice(start..end));
+            (start, ends) = (end, &ends[events..]);
         }
         pieces
     }

@@ -20,6 +20,7 @@
 mod cancel;
 mod catch_up;
 mod event;
+mod hold;
 mod owners;
 mod spans;
 mod stream;
@@ -40,6 +41,7 @@ use spans::{GroupId, Span, Spans};
 use stream::{Stream, WatcherId};
 pub use stream::{StreamId, TAKEN_BACK, WATCH_QUEUE_BYTES_MAX, WatchOutput, WatchRefusal};
 
+use crate::deletion::DELETED_AT_ONCE_MAX;
 use crate::error::OpError;
 use crate::mutants::Mutant;
 use crate::mvcc::Change;
@@ -118,6 +120,8 @@ struct Watcher {
     flags: WatchFlags,
     /// Whether it got anything since the last round of progress notifications.
     heard: bool,
+    /// Whether it lags because of a deferred deletion; see `hold`.
+    is_held: bool,
 }
 
 /// All watchers.
@@ -144,6 +148,11 @@ pub struct Hub {
     /// The maximum size of a stream's queue.
     queue_bytes_max: usize,
     owners: owners::Owners,
+    hold: hold::Hold,
+    /// A pass that has stopped within a large revision.
+    suspended: Option<catch_up::Pass>,
+    /// Versions of one revision that a pass reads at least before it stops.
+    versions_at_once: usize,
 }
 
 impl Default for Hub {
@@ -163,6 +172,9 @@ impl Default for Hub {
             concerned: Vec::new(),
             queue_bytes_max: WATCH_QUEUE_BYTES_MAX,
             owners: owners::Owners::default(),
+            hold: hold::Hold::default(),
+            suspended: None,
+            versions_at_once: DELETED_AT_ONCE_MAX,
         }
     }
 }
@@ -258,6 +270,7 @@ impl Hub {
             next,
             flags: request.flags,
             heard: true,
+            is_held: false,
         };
         let id = self.watchers.insert(watcher);
         self.owners.note(id);
@@ -424,6 +437,7 @@ impl Hub {
 
     /// Lets a watcher wait until its stream has room.
     fn park(&mut self, id: WatcherId) {
+        self.release(id);
         let watcher = self.watchers.get_mut(id).expect("a known watcher");
         watcher.state = State::Parked;
         self.streams.get_mut(watcher.stream).expect("a watcher's stream is open").parked.push(id);
@@ -431,6 +445,7 @@ impl Hub {
 
     /// Removes a watcher from everything but its stream's list of IDs.
     fn forget(&mut self, id: WatcherId) {
+        self.release(id);
         self.unsync(id);
         let Some(watcher) = self.watchers.remove(id) else { return };
         self.owners.forget(id);
@@ -482,7 +497,9 @@ impl Hub {
                     &record,
                     match before {
                         // The previous pair is that before the whole write, not before an earlier change in it.
-                        Some(before) if before.main() == view.revision => view.before(&record),
+                        Some(before) if before.main() == view.revision => {
+                            view.before(&record, view.compacted)
+                        }
                         before => before,
                     },
                 );

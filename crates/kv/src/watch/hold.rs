@@ -1,0 +1,67 @@
+//! Watchers that wait for the tombstones of a deferred deletion.
+//!
+//! They lag through no fault of their own, so they are *held*: until they have caught up with the revision at which the
+//! deletion was completed, later compactions neither cancel them nor take previous pairs from their events. The store
+//! frees no version meanwhile.
+
+use super::stream::WatcherId;
+use super::{Hub, State};
+use crate::interval::Interval;
+use crate::view::View;
+
+/// What all held watchers share.
+#[derive(Debug, Default)]
+pub(super) struct Hold {
+    /// The number of held watchers; all of them lag.
+    pub(super) watchers: usize,
+    /// The compacted revision as they see it.
+    pub(super) compacted: i64,
+    /// A watcher is released when it has passed this revision.
+    pub(super) until: i64,
+}
+
+impl Hub {
+    /// Holds the synced watchers whose interval a deferred deletion of the newest write `concerns`.
+    pub(crate) fn hold(&mut self, view: &View, concerns: impl Fn(&Interval) -> bool) {
+        if self.hold.watchers == 0 {
+            self.hold.compacted = view.compacted;
+        }
+        self.hold.until = view.revision;
+        let groups = self.groups.values().filter(|group| {
+            let (key, range_end) = group.key.span.bounds();
+            group.key.wants(true) && !group.synced.is_empty() && concerns(&Interval::of(key, &range_end))
+        });
+        let mut held: Vec<WatcherId> = groups.flat_map(|group| &group.synced).copied().collect();
+        held.retain(|id| self.watchers[*id].next <= view.revision);
+        for id in held {
+            self.unsync(id);
+            let watcher = &mut self.watchers[id];
+            (watcher.state, watcher.next, watcher.is_held) = (State::Lagging, view.revision, true);
+            self.lagging.insert((view.revision, id));
+            self.hold.watchers += 1;
+        }
+    }
+
+    /// The work that held watchers wait for is still in progress.
+    pub(crate) fn extend_hold(&mut self) {
+        self.hold.until = self.revision;
+    }
+
+    /// Whether watchers need all versions to stay where they are, compacted ones included.
+    pub(crate) fn pins_history(&self) -> bool {
+        self.hold.watchers > 0 || self.suspended.is_some()
+    }
+
+    /// Makes a watcher an ordinary one, if it is held.
+    pub(super) fn release(&mut self, id: WatcherId) {
+        if let Some(watcher) = self.watchers.get_mut(id) {
+            self.hold.watchers -= usize::from(std::mem::take(&mut watcher.is_held));
+        }
+    }
+
+    /// The versions that were pinned are gone.
+    pub(super) fn unpin_history(&mut self) {
+        self.watchers.values_mut().for_each(|watcher| watcher.is_held = false);
+        (self.hold.watchers, self.suspended) = (0, None);
+    }
+}
