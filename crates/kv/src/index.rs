@@ -48,6 +48,7 @@ pub(crate) struct Run<'a> {
 
 impl Run<'_> {
     /// Whether these are all slots of the leaf.
+    #[inline]
     pub(crate) fn is_whole(&self) -> bool {
         self.slots.len() == self.leaf.slots.len()
     }

@@ -20,17 +20,19 @@ pub(crate) const LEAF_SLOTS_MAX: usize = 512;
 ///
 /// Invariants: all keys begin with `prefix`; `hints` has for each slot the four bytes of its key that follow the prefix.
 #[derive(Clone, Debug, Default)]
+// In this order, counting and searching each read few cache lines.
+#[repr(C)]
 pub(crate) struct Leaf {
+    /// The lease of all live keys; 0 if they have none, or may have different ones.
+    pub(crate) lease: i64,
+    /// The keys whose newest version is no tombstone.
+    pub(crate) live: Weight,
+    /// The newest main revision in it.
+    pub(crate) newest: i64,
     pub(crate) slots: Vec<Slot>,
     /// For searching without reading records, which are scattered in memory.
     pub(crate) hints: Vec<u32>,
     pub(crate) prefix: SmallVec<[u8; 24]>,
-    /// The keys whose newest version is no tombstone.
-    pub(crate) live: Weight,
-    /// The lease of all those keys; 0 if they have none, or may have different ones.
-    pub(crate) lease: i64,
-    /// The newest main revision in it.
-    pub(crate) newest: i64,
 }
 
 /// A search compares this first: four bytes of the key from `skip` on, padded with zeros.

@@ -71,6 +71,20 @@ impl View {
         self.live_between(from, to, LATEST).map(|(_, at)| at)
     }
 
+    /// As [`View::live_span`], but with only the first key of each leaf for which `one_is_enough`.
+    pub(crate) fn live_sample(
+        &self,
+        key: &[u8],
+        range_end: &[u8],
+        one_is_enough: impl Fn(&Leaf) -> bool,
+    ) -> impl Iterator<Item = At> {
+        let (from, to) = self.span(key, range_end);
+        self.index.runs(from, to).flat_map(move |run| {
+            let live = self.live_of(run, self.liveness(run.leaf, LATEST), LATEST).map(|(_, at)| at);
+            live.take(if one_is_enough(run.leaf) { 1 } else { usize::MAX })
+        })
+    }
+
     /// The keys between two places that exist at a main revision, with their versions then.
     pub(crate) fn live_between(
         &self,
@@ -98,24 +112,29 @@ impl View {
         })
     }
 
+    #[inline]
     fn liveness(&self, leaf: &Leaf, main: i64) -> Liveness {
-        let mut liveness = match leaf.newest <= main {
+        let stored = match leaf.newest <= main {
             true if leaf.live.keys == 0 => return Liveness::None,
             true => Liveness::Heads,
             false => Liveness::Versions,
         };
-        if !self.deletions.is_empty()
-            && let (Some(first), Some(last)) = (leaf.slots.first(), leaf.slots.last())
-        {
-            let (first, last) = (self.arena.record(first.head).key(), self.arena.record(last.head).key());
-            for Deletion { rev, keys, lease, .. } in self.deletions_until(main) {
-                let is_whole = keys.contains(first) && keys.ends_after(last);
-                if is_whole && leaf.newest < rev.main && (*lease == 0 || *lease == leaf.lease) {
-                    return Liveness::None;
-                }
-                if *keys.from <= *last && keys.ends_after(first) {
-                    liveness = Liveness::Records;
-                }
+        if self.deletions.is_empty() { stored } else { self.liveness_if_hidden(leaf, main).unwrap_or(stored) }
+    }
+
+    /// `None` if no deferred deletion up to a main revision reaches the leaf.
+    #[cold]
+    fn liveness_if_hidden(&self, leaf: &Leaf, main: i64) -> Option<Liveness> {
+        let key = |slot: &Slot| self.arena.record(slot.head).key();
+        let (first, last) = (key(leaf.slots.first()?), key(leaf.slots.last()?));
+        let mut liveness = None;
+        for Deletion { rev, keys, lease, .. } in self.deletions_until(main) {
+            let is_whole = keys.contains(first) && keys.ends_after(last);
+            if is_whole && leaf.newest < rev.main && (*lease == 0 || *lease == leaf.lease) {
+                return Some(Liveness::None);
+            }
+            if *keys.from <= *last && keys.ends_after(first) {
+                liveness = Some(Liveness::Records);
             }
         }
         liveness
@@ -124,6 +143,7 @@ impl View {
     /// How many keys between two places exist at a main revision.
     pub(crate) fn count(&self, from: Place, to: Place, main: i64) -> usize {
         let count = |run: Run<'_>| match self.liveness(run.leaf, main) {
+            Liveness::None => 0,
             Liveness::Heads if run.is_whole() => run.leaf.live.keys,
             liveness => self.live_of(run, liveness, main).count(),
         };

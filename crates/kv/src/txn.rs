@@ -15,6 +15,7 @@ use synod_core::Audience;
 use crate::arena::{At, Rev};
 use crate::error::OpError;
 use crate::interval::Interval;
+use crate::leaf::Leaf;
 use crate::lease::Leases;
 use crate::mvcc::{Change, Mvcc};
 use crate::op::{
@@ -99,7 +100,7 @@ fn compare_holds(view: &View, compare: &Compare) -> bool {
         return pair_satisfies(compare, record.map(|record| record.pair()));
     }
     let mut any = false;
-    for at in view.live_span(&compare.key, &compare.range_end) {
+    for at in view.live_sample(&compare.key, &compare.range_end, |leaf| leaf_satisfies(compare, leaf)) {
         any = true;
         if !pair_satisfies(compare, Some(view.arena.record(at).pair())) {
             return false;
@@ -107,6 +108,24 @@ fn compare_holds(view: &View, compare: &Compare) -> bool {
     }
     // A compare of an empty interval is evaluated as for a missing key.
     any || pair_satisfies(compare, None)
+}
+
+/// Whether the leaf's summary shows that all its keys satisfy a compare. So the usual guards of a large deletion, such
+/// as "nothing was modified since", need not read every key.
+fn leaf_satisfies(compare: &Compare, leaf: &Leaf) -> bool {
+    let (lowest, highest, given) = match compare.target {
+        CompareTarget::Create(given) | CompareTarget::Mod(given) => (1, leaf.newest, given),
+        CompareTarget::Version(given) => (1, i64::MAX, given),
+        CompareTarget::Lease(given) if leaf.lease != 0 => (leaf.lease, leaf.lease, given),
+        CompareTarget::Lease(_) | CompareTarget::Value(_) => return false,
+    };
+    match compare.result {
+        CompareResult::Equal => lowest == given && highest == given,
+        CompareResult::NotEqual => given < lowest || highest < given,
+        CompareResult::Greater => lowest > given,
+        CompareResult::Less => highest < given,
+        CompareResult::Unknown => true,
+    }
 }
 
 fn pair_satisfies(compare: &Compare, pair: Option<KeyValue<'_>>) -> bool {

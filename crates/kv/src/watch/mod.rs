@@ -404,7 +404,10 @@ impl Hub {
         let watcher = self.watchers.get_mut(id).expect("a known watcher");
         let stream = self.streams.get_mut(watcher.stream).expect("a watcher's stream is open");
         let cost = Stream::cost(batch);
-        let fits = stream.bytes + cost <= self.queue_bytes_max && self.bytes + cost <= WATCH_TOTAL_BYTES_MAX;
+        // A held watcher's client has had no time to take the large batch that it waited for.
+        let exempt = if watcher.is_held { stream.largest } else { 0 };
+        let fits = stream.bytes + cost <= self.queue_bytes_max + exempt
+            && self.bytes + cost <= WATCH_TOTAL_BYTES_MAX + exempt;
         if stream.bytes > 0 && !fits {
             return false;
         }

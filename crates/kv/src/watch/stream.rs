@@ -126,6 +126,8 @@ pub(super) struct Stream {
     queue: VecDeque<Item>,
     /// The size of the queue.
     pub(super) bytes: usize,
+    /// The size of the largest batch since the queue was empty.
+    pub(super) largest: usize,
     /// Whether the stream was reported to the server as ready.
     pub(super) announced: bool,
     pub(super) watchers: BTreeMap<i64, WatcherId>,
@@ -146,7 +148,9 @@ impl Stream {
     }
 
     pub(super) fn push_events(&mut self, watch_id: i64, fragment: bool, batch: Arc<EventBatch>) {
-        self.bytes += Stream::cost(&batch);
+        let cost = Stream::cost(&batch);
+        self.largest = if self.bytes == 0 { cost } else { self.largest.max(cost) };
+        self.bytes += cost;
         self.queue.push_back(Item::Events { watch_id, fragment, batch });
     }
 

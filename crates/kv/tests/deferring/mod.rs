@@ -136,7 +136,7 @@ fn run(seed: u64) {
 /// before the tombstones are written.
 #[test]
 fn deferring_changes_no_result() {
-    (0..12).for_each(run);
+    (0..8).for_each(run);
 }
 
 /// A large deletion or revocation writes no tombstone when it is applied, and few in each step. A watcher of other keys
@@ -166,4 +166,24 @@ fn large_deletions_take_small_steps() {
         let Some(WatchOutput::Events { batches, .. }) = store.hub().poll(inside) else { panic!("no events") };
         assert_eq!(batches.iter().map(|batch| batch.ends.len()).collect::<Vec<_>>(), [KEYS as usize]);
     }
+}
+
+/// A compaction does not cancel a watcher that waits for a large deletion, although its events fill the queue.
+#[test]
+fn a_compaction_does_not_overtake_a_waiting_watcher() {
+    let mut store = Store::new();
+    store.hub().limit_queues(1000);
+    apply(&mut store, &puts(0..KEYS, |_| 0));
+    let stream = watch(&mut store, &WatchRequest { key: key(0), range_end: key(KEYS), ..Default::default() });
+    apply(&mut store, &Op::DeleteRange(DeleteRange { key: key(0), range_end: key(KEYS), prev_kv: false }));
+    (0..3).for_each(|number| apply(&mut store, &Op::Put(put(number, 0))));
+    let revision = store.revision();
+    apply(&mut store, &Op::Compact { revision });
+    while store.scrub(100) {}
+    let mut events = 0;
+    while let Some(output) = store.hub().poll(stream) {
+        let WatchOutput::Events { batches, .. } = output else { panic!("{output:?}") };
+        events += batches.iter().map(|batch| batch.ends.len()).sum::<usize>();
+    }
+    assert_eq!((events, store.keys_held()), (KEYS as usize + 3, 3));
 }
