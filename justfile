@@ -102,9 +102,9 @@ test-cluster program="target/release/synod" *flags:
     cargo run --release -- test --cluster {{program}} --store target/store {{flags}}
 
 # The same with a planted bug in every member; the recipe succeeds if the test fails.
-test-cluster-mutant mutant="reads-before-applied":
+test-cluster-mutant mutant="watch-progress-ahead" *flags:
     cargo build -p synod-cli --features mutants
-    target/debug/synod test --cluster target/debug/synod --store target/store --time-limit 20 --seed 1 --seeds 10 -- --mutant={{mutant}}; test $? = 1
+    target/debug/synod test --cluster target/debug/synod --store target/store --nemesis kill,pause,partition --time-limit 20 --seed 1 --test-count 10 -- --mutant={{mutant}} {{flags}}; test $? = 1
 
 # Figure 16 of the Raft paper, and what partial connectivity does (docs/papers/); before them the Byzantine generals.
 papers: generals

@@ -266,6 +266,11 @@ impl Cluster {
         self.network.stalls()
     }
 
+    /// The name of the member that is leaving or joining.
+    pub(super) fn changing(&self) -> Option<String> {
+        self.members.lock().iter().find(|member| member.role != Role::Voter).map(|member| member.name.clone())
+    }
+
     pub(super) fn set_role(&self, number: usize, role: Role) {
         let member = &mut self.members.lock()[number];
         member.role = role;

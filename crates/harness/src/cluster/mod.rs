@@ -49,8 +49,8 @@ const CLUSTER_CLIENTS_MAX: usize = 200;
 #[derive(clap::Args, Clone, Debug)]
 #[group(id = "cluster-args")]
 pub struct Args {
-    /// Test members of this Synod or etcd executable; flags after -- are passed to them. Defaults: 3 nodes, --rate 200,
-    /// --concurrency 2n, --nemesis all, and the workloads register,watch,lease,lock together
+    /// Test members of this Synod or etcd executable; flags after -- are passed to them. Defaults: 3 nodes, --rate 300,
+    /// --concurrency 3n, --nemesis all, --nemesis-interval at most 2.5, and the workloads register,watch,lease,lock together
     #[arg(long, value_name = "PROGRAM", help_heading = "Real clusters")]
     pub cluster: Option<PathBuf>,
 }
@@ -114,12 +114,12 @@ impl ClusterTest {
             members <= CLUSTER_MEMBERS_MAX,
             "--node-count {members}: the limit with --cluster is {CLUSTER_MEMBERS_MAX}"
         );
-        let clients = common.concurrency.unwrap_or(Concurrency::PerNode(2)).clients(members)?;
+        let clients = common.concurrency.unwrap_or(Concurrency::PerNode(3)).clients(members)?;
         ensure!(
             clients <= CLUSTER_CLIENTS_MAX,
             "--concurrency gives {clients} clients; the limit with --cluster is {CLUSTER_CLIENTS_MAX}"
         );
-        let seconds = (clients as f64 / common.rate.unwrap_or(200.0)).abs().min(1e6);
+        let seconds = (clients as f64 / common.rate.unwrap_or(300.0)).abs().min(1e6);
         Ok(ClusterTest { program, members, workloads, clients, interval: Duration::from_secs_f64(seconds) })
     }
 }

@@ -17,12 +17,26 @@ fn key(number: usize) -> String {
 
 /// Runs one client until the load ends.
 pub(super) fn run(session: &mut Session<'_>) {
+    if session.process % 3 == 2 {
+        return read_from_one_member(session);
+    }
     // The revision of each key's last write, as far as this client knows.
     let mut known = [0; KEYS];
     while session.next_round() {
         let number = session.rng.below(KEYS as u64) as usize;
         if let Ok(modified) = operate(session, number, known[number]) {
             known[number] = modified;
+            session.complete_round();
+        }
+    }
+}
+
+/// A member is most likely to be stale just after a restart, a pause or a partition, when the other clients have left it.
+/// This client has a read waiting for it then.
+fn read_from_one_member(session: &mut Session<'_>) {
+    (session.member, session.is_pinned) = (session.process / 3 % session.load.cluster.size(), true);
+    while session.next_round() {
+        if session.execute(&list(DIRECTORY)).is_ok() {
             session.complete_round();
         }
     }

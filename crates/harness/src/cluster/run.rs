@@ -191,11 +191,15 @@ impl<'a> Run<'a> {
             faults.push(scope.spawn(move || self.nemesis.inject(position, fault)));
         }
         self.supervise_until(load.time_limit)?;
-        self.retry(|| match faults.iter().all(ScopedJoinHandle::is_finished) {
-            true => Ok(()),
-            false => {
-                Err(format!("a membership change has not completed ({})", self.nemesis.change_status.lock()))
+        self.retry(|| {
+            if faults.iter().all(ScopedJoinHandle::is_finished) {
+                return Ok(());
             }
+            let log = load.cluster.changing().map(|name| load.cluster.log_tail(&name)).unwrap_or_default();
+            Err(format!(
+                "a membership change has not completed ({})\n{log}",
+                self.nemesis.change_status.lock()
+            ))
         })?;
         for fault in faults {
             fault.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;

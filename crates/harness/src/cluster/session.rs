@@ -100,6 +100,8 @@ pub(super) struct Session<'a> {
     pub(super) process: usize,
     /// The member that gets the next request.
     pub(super) member: usize,
+    /// Whether it stays with that member whatever happens.
+    pub(super) is_pinned: bool,
     workload: Workload,
     /// The average time from one round to the next.
     interval: Duration,
@@ -114,15 +116,17 @@ impl<'a> Session<'a> {
         workload: Workload,
         process: usize,
         interval: Duration,
-        rng: Rng,
+        mut rng: Rng,
     ) -> std::io::Result<Session<'a>> {
-        let (client, member, round_began) = (Client::new()?, process % load.cluster.size(), Duration::ZERO);
+        let (client, member, round_began) =
+            (Client::new()?, rng.below(load.cluster.size() as u64) as usize, Duration::ZERO);
         Ok(Session {
             load,
             client,
             rng,
             process,
             member,
+            is_pinned: false,
             workload,
             interval,
             round_began,
@@ -150,9 +154,11 @@ impl<'a> Session<'a> {
         self.has_recovered = self.round_began >= self.load.time_limit;
     }
 
-    /// Chooses a member at random, and returns its endpoint.
+    /// Chooses a member at random, unless it is pinned, and returns its endpoint.
     pub(super) fn switch_member(&mut self) -> SocketAddr {
-        self.member = self.rng.below(self.load.cluster.size() as u64) as usize;
+        if !self.is_pinned {
+            self.member = self.rng.below(self.load.cluster.size() as u64) as usize;
+        }
         self.load.cluster.endpoint(self.member)
     }
 

@@ -24,9 +24,14 @@ const TICK: Duration = Duration::from_millis(100);
 /// Watches until the run ends. `reached` is the revision of the last event received.
 pub(super) fn run(session: &mut Session<'_>, reached: &AtomicI64) {
     while !session.load.is_finished() {
-        // Some streams start in the past, so that the member must catch up while new writes arrive.
-        let back = if session.rng.chance(0.3) { session.rng.below(500) as i64 } else { 0 };
-        watch(session, (reached.load(Relaxed) + 1 - back).max(1), reached);
+        let (next, distance) = (reached.load(Relaxed) + 1, session.rng.below(200) as i64);
+        match session.rng.below(10) {
+            // In the past, so that the member must catch up while new writes arrive.
+            0..3 => watch(session, (next - distance).max(1), reached),
+            // In the future. That skips events, so the next stream resumes where this one should have.
+            3 if !session.load.is_over() => watch(session, next + distance, &AtomicI64::new(0)),
+            _ => watch(session, next, reached),
+        }
         std::thread::sleep(Duration::from_millis(20));
     }
 }
