@@ -16,7 +16,8 @@ use super::members::{Cluster, Role};
 use super::requests::get;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longer than the servers' own timeout, so that a slow change is not requested twice.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_millis(50);
 
 /// How the new member joins.
