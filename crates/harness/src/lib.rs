@@ -11,6 +11,8 @@
 //! | [`judge`] | the checker's verdict on a recorded history |
 //! | [`outcome`], [`events`] | the result of a run, and the events for its page |
 //! | [`campaign`] | many seeds side by side, repetition, shrinking, reports |
+//!
+//! `nodes` is the subject for programs that speak Maelstrom's protocol, and `workloads` are its clients.
 //! | [`cluster`] | the subject of `--cluster`: real members of Synod or etcd |
 
 pub mod args;
@@ -18,6 +20,7 @@ pub mod campaign;
 pub mod cluster;
 pub mod events;
 pub mod judge;
+mod nodes;
 pub mod outcome;
 mod page;
 pub mod process;
@@ -25,6 +28,7 @@ mod report;
 pub mod schedule;
 mod shrink;
 mod store;
+mod workloads;
 
 use std::process::ExitCode;
 
@@ -38,14 +42,17 @@ use campaign::Subject;
 )]
 pub struct Args {
     #[command(flatten)]
+    program: nodes::Args,
+    #[command(flatten)]
     common: args::Common,
     #[command(flatten)]
     cluster: cluster::Args,
-    /// What the clients do; with --cluster, one or more of register, watch, lease, lock
-    #[arg(long, short, value_name = "NAME", help_heading = "Load")]
+    /// What the clients do. With --bin: echo, unique-ids, broadcast, g-set, g-counter, pn-counter, kafka, lin-kv (the
+    /// default), txn-list-append or txn-rw-register. With --cluster: one or more of register, watch, lease, lock
+    #[arg(long, short, value_name = "NAME")]
     workload: Option<String>,
-    /// Arguments for the program under test
-    #[arg(last = true, value_name = "ARGS")]
+    /// Arguments for the program under test; put -- before them if one starts with a hyphen
+    #[arg(value_name = "ARGS")]
     program_args: Vec<String>,
 }
 
@@ -60,7 +67,12 @@ impl Args {
                 &self.common,
             )?));
         }
-        anyhow::bail!("nothing to test")
+        Ok(Box::new(nodes::Program::new(
+            &self.common,
+            &self.program,
+            self.workload.as_deref(),
+            &self.program_args,
+        )?))
     }
 }
 

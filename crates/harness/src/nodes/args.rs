@@ -1,0 +1,86 @@
+//! The flags for testing a program that speaks Maelstrom's protocol. Their names and defaults are Maelstrom's.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::args::{count, non_negative, positive_seconds, seconds};
+use crate::workloads::{ConsistencyModel, Topology};
+
+#[derive(clap::Args, Clone, Debug)]
+#[group(id = "program-flags", conflicts_with = "cluster")]
+pub(crate) struct Args {
+    /// The program to test; it is started once for each node
+    #[arg(long, value_name = "PROGRAM", help_heading = "Program")]
+    pub(super) bin: Option<PathBuf>,
+    /// Names of the nodes [default: n1 to n5; with --node-count, n0 and up]
+    #[arg(long, short, alias = "node", value_name = "NAMES", value_delimiter = ',', action = clap::ArgAction::Append, help_heading = "Program")]
+    pub(super) nodes: Vec<String>,
+    /// File with the names of the nodes, one on each line
+    #[arg(long, value_name = "FILE", help_heading = "Program")]
+    pub(super) nodes_file: Option<PathBuf>,
+    /// Mean delay of a message between nodes or services [default: 0]
+    #[arg(long, value_name = "MILLISECONDS", value_parser = milliseconds, help_heading = "Program")]
+    pub(super) latency: Option<Duration>,
+    /// Distribution of that delay [default: constant]
+    #[arg(long, value_name = "NAME", help_heading = "Program")]
+    pub(super) latency_dist: Option<Distribution>,
+    /// How long a client waits for a reply [default: 5; for lin-kv 1, or ten times the latency]
+    #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Program")]
+    pub(super) timeout: Option<Duration>,
+    /// How long a node may take to start and answer init [default: 10]
+    #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Program")]
+    pub(super) init_timeout: Option<Duration>,
+    /// Time without faults before the final reads [default: 10]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, help_heading = "Program")]
+    pub(super) recovery_time: Option<Duration>,
+
+    /// The neighbors offered to each node, for broadcast [default: grid]
+    #[arg(long, value_name = "NAME", help_heading = "Workload")]
+    pub(super) topology: Option<Topology>,
+    /// Keys in use at one time [default: 10 for transactions, 4 for kafka, 2 for lin-kv]
+    #[arg(long, value_name = "N", value_parser = count::<100_000>, help_heading = "Workload")]
+    pub(super) key_count: Option<usize>,
+    /// Writes to a key before a new key replaces it [default: 16]
+    #[arg(long, value_name = "N", value_parser = count::<1_000_000_000>, help_heading = "Workload")]
+    pub(super) max_writes_per_key: Option<usize>,
+    /// Most reads and writes in a transaction [default: 4]
+    #[arg(long, value_name = "N", value_parser = count::<1_000>, help_heading = "Workload")]
+    pub(super) max_txn_length: Option<usize>,
+    /// What transactions or lin-kv must satisfy, separated by commas [default: strict-serializable]
+    #[arg(long, value_name = "MODELS", value_delimiter = ',', help_heading = "Workload")]
+    pub(super) consistency_models: Vec<ConsistencyModel>,
+    /// Fraction of the requests that must succeed: a number from 0 to 1, or total
+    #[arg(long, value_name = "FRACTION", value_parser = fraction, help_heading = "Workload")]
+    pub(super) availability: Option<f64>,
+
+    /// Print the nodes' standard error as it arrives
+    #[arg(long, help_heading = "Output")]
+    pub(super) log_stderr: bool,
+    /// Print each message when it is sent
+    #[arg(long, help_heading = "Output")]
+    pub(super) log_net_send: bool,
+    /// Print each message when it is delivered
+    #[arg(long, help_heading = "Output")]
+    pub(super) log_net_recv: bool,
+}
+
+/// How the delays of messages are distributed.
+#[derive(clap::ValueEnum, Clone, Copy, Debug, Default)]
+pub(super) enum Distribution {
+    #[default]
+    Constant,
+    Uniform,
+    Exponential,
+}
+
+fn milliseconds(text: &str) -> Result<Duration, String> {
+    let number =
+        non_negative(text.trim().strip_suffix("ms").unwrap_or(text)).ok().filter(|number| *number <= 1e6);
+    let time = number.map(|number| Duration::from_secs_f64(number / 1e3));
+    time.ok_or_else(|| "expected a number of milliseconds from 0 to 1000000".to_owned())
+}
+
+fn fraction(text: &str) -> Result<f64, String> {
+    let number = if text.trim() == "total" { Some(1.0) } else { non_negative(text).ok() };
+    number.filter(|number| *number <= 1.0).ok_or_else(|| "expected a number from 0 to 1, or total".to_owned())
+}

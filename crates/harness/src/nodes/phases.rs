@@ -1,0 +1,172 @@
+//! The course of a run: startup, load under faults, recovery, and the final reads.
+
+use std::time::Duration;
+
+use super::history::HISTORY_BYTES_MAX;
+use super::node::Stage;
+use super::run::{Run, Step};
+use crate::events::Kind;
+
+/// How often a final read is tried.
+const FINAL_ATTEMPTS: u32 = 3;
+
+/// The wait before a failed final read is repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// How long the final reads of `synod test` may take in all.
+const FINAL_READS_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// How far the load may fall behind its rate and still catch up.
+const CATCH_UP: Duration = Duration::from_millis(50);
+
+impl Run<'_> {
+    /// Runs all phases. Returns why the final reads are incomplete, if they are.
+    pub(super) fn execute(&mut self) -> Step<Option<String>> {
+        (0..self.nodes.len()).try_for_each(|node| self.start_node(node))?;
+        self.settle()?;
+        self.load()?;
+        self.heal()?;
+        let healed = self.now();
+        self.events.mark(Kind::Note, None, healed, "the load and all faults end");
+        self.settle()?;
+        if !self.workload.has_final_reads() || self.history.operations == 0 {
+            return self.probe_unresponsive_nodes(healed).map(|()| None);
+        }
+        let recovered = self.now() + self.program.recovery_time;
+        while self.now() < recovered {
+            self.turn(recovered)?;
+        }
+        self.events.mark(Kind::Note, None, self.now(), "the final reads start");
+        self.final_reads()
+    }
+
+    /// Waits until all nodes are ready and no request is in flight. Timeouts bound the wait.
+    fn settle(&mut self) -> Step {
+        while !self.clients.are_idle() || self.nodes.iter().any(|node| node.stage != Stage::Ready) {
+            self.turn(Duration::MAX)?;
+        }
+        Ok(())
+    }
+
+    fn load(&mut self) -> Step {
+        let (start, rate) = (self.now(), self.program.rate);
+        let end = start + self.trial.time_limit;
+        self.nemesis.plan(&self.trial.schedule.0, start);
+        self.advance_faults(start)?;
+        let mut next = if rate > 0.0 { start } else { end };
+        loop {
+            let now = self.now();
+            if now >= end {
+                return Ok(());
+            }
+            if self.history.bytes > HISTORY_BYTES_MAX {
+                let (seconds, limit) = ((now - start).as_secs(), HISTORY_BYTES_MAX >> 20);
+                self.warnings
+                    .push(format!("the load ended after {seconds} s, when the history reached {limit} MiB"));
+                return Ok(());
+            }
+            next = next.max(now.saturating_sub(CATCH_UP));
+            while next <= now && self.send_next(|_| true)? {
+                next += Duration::from_secs_f64((2.0 * self.rng.unit() / rate).min(1e9));
+            }
+            // If no client is free, a reply or a timeout ends the wait.
+            self.turn(if next > now { next.min(end) } else { end })?;
+        }
+    }
+
+    /// Lets a random idle client send a request, if there is one whose node is ready and `eligible`.
+    fn send_next(&mut self, eligible: impl Fn(&super::node::Node) -> bool) -> Step<bool> {
+        let idle = &self.clients.idle;
+        let can_send = |place: &usize| {
+            let node = &self.nodes[self.clients.all[idle[*place]].node];
+            node.stage == Stage::Ready && eligible(node)
+        };
+        if idle.is_empty() {
+            return Ok(false);
+        }
+        let first = self.rng.below(idle.len() as u64) as usize;
+        let Some(place) = (first..idle.len()).chain(0..first).find(can_send) else { return Ok(false) };
+        let client = self.clients.idle.swap_remove(place);
+        let request = self.workload.next(client);
+        self.request(client, request).map(|()| true)
+    }
+
+    /// A timeout under faults is normal. A node whose last request timed out now gets more, to show that it is alive.
+    fn probe_unresponsive_nodes(&mut self, healed: Duration) -> Step {
+        let (start, end) = (self.now(), healed + self.program.recovery_time);
+        loop {
+            while self.send_next(|node| node.unanswered.is_some())? {}
+            while !self.clients.are_idle() {
+                self.turn(Duration::MAX)?;
+            }
+            if self.now() >= end || self.nodes.iter().all(|node| node.unanswered.is_none()) {
+                break;
+            }
+            self.turn(end)?;
+        }
+        let unresponsive = || (0..self.nodes.len()).filter(|&node| self.nodes[node].unanswered.is_some());
+        if let Some(silent) = unresponsive().find(|&node| self.nodes[node].last_output < start) {
+            return Err(self.hangs(silent));
+        }
+        // It may be waiting for a leader, which no workload requires it to find.
+        let warning = |node: usize| {
+            let (name, what) = (&self.nodes[node].name, self.nodes[node].unanswered_request());
+            format!("{name} may hang: it still sends messages, but {what}")
+        };
+        let warnings: Vec<String> = unresponsive().map(warning).collect();
+        self.warnings.extend(warnings);
+        Ok(())
+    }
+
+    /// Each node's own client makes the final reads.
+    fn final_reads(&mut self) -> Step<Option<String>> {
+        let end = self.now() + FINAL_READS_TIME_MAX;
+        // For each node that is not done: its failures, and when to try again.
+        let mut open: Vec<(usize, u32, Option<Duration>)> =
+            (0..self.nodes.len()).map(|node| (node, 0, None)).collect();
+        let mut given_up = Vec::new();
+        while !open.is_empty() {
+            let now = self.now();
+            if now > end {
+                return Ok(Some(format!(
+                    "the final reads did not end within {} s",
+                    FINAL_READS_TIME_MAX.as_secs()
+                )));
+            }
+            for (node, mut failures, mut retry) in std::mem::take(&mut open) {
+                let client = &mut self.clients.all[node];
+                match (&client.failed, retry) {
+                    _ if client.pending.is_some() => {}
+                    (Some((_, error)), None) if failures + 1 == FINAL_ATTEMPTS => {
+                        given_up.push((node, error.clone()));
+                        continue;
+                    }
+                    (Some(_), None) => (failures, retry) = (failures + 1, Some(now + RETRY_DELAY)),
+                    (Some(_), Some(time)) if now < time => {}
+                    _ => {
+                        let again = client.failed.take().map(|(request, _)| request);
+                        let Some(request) = again.or_else(|| self.workload.final_read(node)) else {
+                            continue;
+                        };
+                        retry = None;
+                        self.request(node, request)?;
+                    }
+                }
+                open.push((node, failures, retry));
+            }
+            self.turn(Duration::MAX)?;
+        }
+        let hanging =
+            given_up.iter().map(|(node, _)| *node).filter(|&node| self.nodes[node].unanswered.is_some());
+        if let Some(node) = hanging.min_by_key(|&node| self.nodes[node].last_output) {
+            return Err(self.hangs(node));
+        }
+        let reason = |(node, error): &(usize, String)| {
+            format!(
+                "{} failed its final read {FINAL_ATTEMPTS} times, last with {error}",
+                self.nodes[*node].name
+            )
+        };
+        Ok(given_up.first().map(reason))
+    }
+}

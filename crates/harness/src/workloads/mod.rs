@@ -1,0 +1,264 @@
+//! Maelstrom's workloads: what clients ask, what a reply means for the history, and what the history must satisfy.
+
+mod kafka;
+mod keys;
+mod models;
+mod register;
+mod set;
+mod simple;
+mod topology;
+mod transactions;
+
+use std::fmt;
+use std::path::Path;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use serde_json::Value;
+use synod_check::assessment::Requirement;
+use synod_check::formats::{Format, Keys, Reader};
+use synod_check::guarantees::Guarantee;
+use synod_check::history::{Datum, ModelKind};
+use synod_check::verdict::Level;
+use synod_core::Rng;
+
+use self::keys::KeyPool;
+pub(crate) use self::models::ConsistencyModel;
+pub(crate) use self::topology::Topology;
+use crate::judge::{self, judge};
+use crate::nodes::message::Object;
+use crate::outcome::{Figure, Validity, Verdict};
+
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Name {
+    Echo,
+    UniqueIds,
+    Broadcast,
+    GSet,
+    GCounter,
+    PnCounter,
+    Kafka,
+    LinKv,
+    TxnListAppend,
+    TxnRwRegister,
+}
+
+impl Name {
+    pub(crate) fn parse(name: &str) -> anyhow::Result<Name> {
+        Name::from_str(&name.trim().replace('_', "-"), true).map_err(|_| {
+            let known: Vec<String> = Name::value_variants().iter().map(Name::to_string).collect();
+            anyhow::anyhow!("unknown workload `{name}`; use one of {}", known.join(", "))
+        })
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}
+
+/// A request, and its invocation in the history.
+#[derive(Debug)]
+pub(crate) struct Request {
+    /// The message's `type`.
+    pub(crate) kind: &'static str,
+    /// The message's body; null for an operation that the client performs by itself.
+    pub(crate) body: Value,
+    /// The operation's name in the history; `None` if the checker has no use for it.
+    pub(crate) function: Option<&'static str>,
+    pub(crate) key: Option<u64>,
+    pub(crate) value: Value,
+    /// Its success is an acknowledgement that a fault can be aimed at.
+    pub(crate) is_update: bool,
+    pub(crate) is_final: bool,
+}
+
+impl Request {
+    /// A request with these fields that is not part of the history.
+    pub(crate) fn new(kind: &'static str, mut body: Value) -> Request {
+        body["type"] = kind.into();
+        Request {
+            kind,
+            body,
+            function: None,
+            key: None,
+            value: Value::Null,
+            is_update: false,
+            is_final: false,
+        }
+    }
+
+    /// An operation that changes nothing.
+    fn query(kind: &'static str, fields: Value) -> Request {
+        Request { function: Some(kind), ..Request::new(kind, fields) }
+    }
+
+    /// An operation that is invoked with `value` in the history.
+    fn update(kind: &'static str, fields: Value, value: Value) -> Request {
+        Request { value, is_update: true, ..Request::query(kind, fields) }
+    }
+}
+
+/// A successful reply.
+pub(crate) struct Reply<'a> {
+    pub(crate) body: &'a Object<'a>,
+    pub(crate) sent: Duration,
+    pub(crate) received: Duration,
+}
+
+/// What a malformed reply lacks, such as `an integer "offset"`.
+type Missing = &'static str;
+
+/// The clients' side of a workload. Clients are numbered; the first ones, one for each node, make the final reads.
+pub(crate) trait Workload {
+    /// The request that each node gets after `init`.
+    fn setup(&self, _nodes: &[String]) -> Option<Request> {
+        None
+    }
+
+    /// A client's next request during the load.
+    fn next(&mut self, client: usize) -> Request;
+
+    /// The value with which the operation completes in the history.
+    fn result(&mut self, client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing>;
+
+    /// A request that a client sends right after its last one.
+    fn follow_up(&mut self, _client: usize) -> Option<Request> {
+        None
+    }
+
+    /// A client continues under a new name, without its state.
+    fn forget(&mut self, _client: usize) {}
+
+    fn has_final_reads(&self) -> bool {
+        false
+    }
+
+    /// A client's next final read; `None` when it is done.
+    fn final_read(&mut self, _client: usize) -> Option<Request> {
+        None
+    }
+
+    fn figure(&self) -> Option<Figure> {
+        None
+    }
+
+    fn warning(&self) -> Option<String> {
+        None
+    }
+}
+
+/// A workload with its flags.
+pub(crate) struct Options {
+    pub(crate) name: Name,
+    pub(crate) topology: Option<Topology>,
+    pub(crate) key_count: Option<usize>,
+    pub(crate) max_writes_per_key: Option<usize>,
+    pub(crate) max_txn_length: Option<usize>,
+    pub(crate) models: Vec<ConsistencyModel>,
+}
+
+/// What limits the demands on a run's history.
+#[derive(Clone, Copy)]
+pub(crate) struct Conditions {
+    pub(crate) nodes_were_stopped: bool,
+    pub(crate) final_reads_are_complete: bool,
+}
+
+impl Options {
+    fn is_transactional(&self) -> bool {
+        matches!(self.name, Name::TxnListAppend | Name::TxnRwRegister)
+    }
+
+    pub(crate) fn validate(&self) -> anyhow::Result<()> {
+        match self.models.iter().find(|model| !model.applies_to_transactions()) {
+            Some(model) if self.is_transactional() => {
+                anyhow::bail!(
+                    "--consistency-models {model} is not defined for transactions; choose an isolation level"
+                )
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Warnings for flags of other workloads. They are no error, because scripts pass the same flags to all.
+    pub(crate) fn unused_flags(&self) -> Vec<String> {
+        let has_models = self.is_transactional() || self.name == Name::LinKv;
+        let has_keys = has_models || self.name == Name::Kafka;
+        let flags = [
+            ("--topology", self.topology.is_some(), self.name == Name::Broadcast),
+            ("--key-count", self.key_count.is_some(), has_keys),
+            ("--max-writes-per-key", self.max_writes_per_key.is_some(), has_keys),
+            ("--max-txn-length", self.max_txn_length.is_some(), self.is_transactional()),
+            ("--consistency-models", !self.models.is_empty(), has_models),
+        ];
+        let unused = flags.into_iter().filter(|(_, given, applies)| *given && !applies);
+        unused.map(|(flag, ..)| format!("{flag} does not apply to the workload {}", self.name)).collect()
+    }
+
+    pub(crate) fn create(&self, rng: Rng) -> Box<dyn Workload> {
+        let keys =
+            |default| KeyPool::new(self.key_count.unwrap_or(default), self.max_writes_per_key.unwrap_or(16));
+        let length = self.max_txn_length.unwrap_or(4);
+        match self.name {
+            Name::Echo => Box::new(simple::Echo(rng)),
+            Name::UniqueIds => Box::new(simple::UniqueIds),
+            Name::Broadcast => Box::new(set::Set::new(Some(self.topology.unwrap_or_default()), rng)),
+            Name::GSet => Box::new(set::Set::new(None, rng)),
+            Name::GCounter => Box::new(simple::Counter::new(&[1, 2, 3, 4, 5], rng)),
+            Name::PnCounter => Box::new(simple::Counter::new(&[-5, -4, -3, -2, -1, 1, 2, 3, 4, 5], rng)),
+            Name::Kafka => Box::new(kafka::Kafka::new(keys(4), rng)),
+            Name::LinKv => Box::new(register::Register::new(keys(2), rng)),
+            Name::TxnListAppend => Box::new(transactions::Transactions::new("append", keys(10), length, rng)),
+            Name::TxnRwRegister => Box::new(transactions::Transactions::new("w", keys(10), length, rng)),
+        }
+    }
+
+    /// The checker's verdict on the history in `file`.
+    pub(crate) fn check(
+        &self,
+        file: &Path,
+        directory: &Path,
+        conditions: Conditions,
+    ) -> anyhow::Result<Verdict> {
+        let mut reader = Reader::default();
+        reader.options.format = Format::by_name("events");
+        reader.keys = Some(Keys::One);
+        (reader.options.model, reader.options.initial) = match self.name {
+            Name::Echo | Name::UniqueIds | Name::Kafka => (None, None),
+            Name::Broadcast | Name::GSet => (Some(ModelKind::Set), None),
+            Name::GCounter | Name::PnCounter => (Some(ModelKind::Counter), None),
+            Name::LinKv => (Some(ModelKind::Register), Some(Datum::Nil)),
+            Name::TxnListAppend => (Some(ModelKind::ListAppend), None),
+            Name::TxnRwRegister => (Some(ModelKind::TxnRegister), Some(Datum::Nil)),
+        };
+        let mut recording = judge::read(&reader, file)?;
+        if self.models.iter().any(ConsistencyModel::is_isolation_level) {
+            recording.judge_as_transactions();
+        }
+        let level = |level| judge(&recording, Requirement::Level(level), directory);
+        let guarantee = |guarantee| judge(&recording, Requirement::Guarantee(guarantee), directory);
+        match self.name {
+            // A stopped node cannot answer, so only the replies that came are judged.
+            Name::Echo if conditions.nodes_were_stopped => {
+                level(Level::Linearizable).map(|verdict| match verdict.validity {
+                    Validity::Valid => Verdict::new(Validity::Valid, "every reply echoes its request"),
+                    _ => verdict,
+                })
+            }
+            Name::Echo => guarantee(Guarantee::Echo),
+            Name::UniqueIds => guarantee(Guarantee::UniqueIds),
+            Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter => level(Level::Eventual),
+            Name::Kafka => {
+                let invariants = guarantee(Guarantee::Kafka)?;
+                if invariants.is_invalid() || !conditions.final_reads_are_complete {
+                    return Ok(invariants);
+                }
+                Ok(Some(guarantee(Guarantee::Delivered)?).filter(Verdict::is_invalid).unwrap_or(invariants))
+            }
+            _ if self.models.is_empty() => level(Level::Linearizable),
+            _ => models::check_all(&self.models, &recording, directory),
+        }
+    }
+}

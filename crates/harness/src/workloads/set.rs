@@ -1,0 +1,100 @@
+//! The broadcast and g-set workloads: clients add integers, and in the end every node must have all of them.
+//!
+//! An element's stable latency is the time from when it is first known (its add or a read of it completes) to the start
+//! of the last read that lacks it. That is the latency that the Gossip Glomers challenges set limits for.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use synod_core::Rng;
+
+use super::simple::FinalReads;
+use super::{Missing, Reply, Request, Topology, Workload};
+use crate::outcome::{Figure, Latencies};
+
+#[derive(Clone, Default)]
+struct Element {
+    known: Option<Duration>,
+    last_absent: Duration,
+    is_lost: bool,
+}
+
+pub(super) struct Set {
+    /// Only broadcast has one.
+    topology: Option<Topology>,
+    /// The element is the position.
+    elements: Vec<Element>,
+    finals: FinalReads,
+    rng: Rng,
+}
+
+impl Set {
+    pub(super) fn new(topology: Option<Topology>, rng: Rng) -> Set {
+        Set { topology, elements: Vec::new(), finals: FinalReads::default(), rng }
+    }
+}
+
+impl Workload for Set {
+    fn setup(&self, nodes: &[String]) -> Option<Request> {
+        self.topology.map(|topology| Request::new("topology", json!({"topology": topology.of(nodes)})))
+    }
+
+    fn next(&mut self, _client: usize) -> Request {
+        if self.rng.chance(0.5) {
+            return Request::query("read", json!({}));
+        }
+        let element = json!(self.elements.len());
+        self.elements.push(Element::default());
+        match self.topology {
+            Some(_) => Request::update("broadcast", json!({"message": element}), element),
+            None => Request::update("add", json!({"element": element}), element),
+        }
+    }
+
+    fn result(&mut self, _client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
+        if let Some(added) = request.value.as_u64() {
+            self.elements[added as usize].known.get_or_insert(reply.received);
+            return Ok(request.value.clone());
+        }
+        let (field, missing) = match self.topology {
+            Some(_) => ("messages", "a list of integers in \"messages\""),
+            None => ("value", "a list of integers in \"value\""),
+        };
+        // Go prints an empty list as null.
+        let mut members = reply.body.get::<Option<Vec<i64>>>(field).ok_or(missing)?.unwrap_or_default();
+        members.sort_unstable();
+        members.dedup();
+        let mut present = members.iter().skip_while(|member| **member < 0).peekable();
+        for (number, element) in (0..).zip(&mut self.elements) {
+            if present.next_if_eq(&&number).is_some() {
+                element.known.get_or_insert(reply.received);
+            } else {
+                element.last_absent = element.last_absent.max(reply.sent);
+                element.is_lost |= request.is_final;
+            }
+        }
+        Ok(members.into())
+    }
+
+    fn has_final_reads(&self) -> bool {
+        true
+    }
+
+    fn final_read(&mut self, client: usize) -> Option<Request> {
+        self.finals.next(client)
+    }
+
+    fn figure(&self) -> Option<Figure> {
+        let mut latencies = Latencies::default();
+        for element in self.elements.iter().filter(|element| !element.is_lost) {
+            if let Some(known) = element.known {
+                latencies.record(element.last_absent.saturating_sub(known));
+            }
+        }
+        (!latencies.is_empty()).then(|| Figure {
+            name: "stable_latency",
+            lines: vec![latencies.text()],
+            json: latencies.json(),
+        })
+    }
+}

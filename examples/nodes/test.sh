@@ -1,0 +1,44 @@
+#!/usr/bin/env bash
+# Runs the example nodes under `synod test`, and prints a line for each. Fails if one ends with another verdict.
+#   test.sh SYNOD bugs [FILTER]      each planted bug, until a seed finds it
+#   test.sh SYNOD correct [FILTER]   each correct node, 100 seeds under all faults
+set -euo pipefail
+synod=${1:?the synod program} mode=${2:?bugs or correct} filter=${3:-}
+here=$(dirname "$0") store=$(mktemp -d) failed=0
+trap 'rm -rf "$store"' EXIT
+
+# Arguments: expected exit status, workload, node, faults, and the bug if any.
+run() {
+  [[ "$*" == *"$filter"* ]] || return 0
+  local status=0 start=$SECONDS
+  "$synod" test -w "$2" --bin "$here/$3.py" --nemesis "$4" --node-count 3 --concurrency 2n --rate 50 --time-limit 5 \
+    --recovery-time 3 --seed 1 --seeds 100 --store "$store" "${@:5}" >"$store/output" || status=$?
+  echo "$3 ${5:-} ($2, $4): $((SECONDS - start)) s; $(grep '^100 seeds' "$store/output" | sed 's/\. Seed.*//; s/ (--keep.*//')"
+  [ "$status" = "$1" ] || { failed=1; tail -n 30 "$store/output"; }
+}
+
+case $mode in
+  bugs)
+    run 1 broadcast broadcast partition forward-once
+    run 1 broadcast broadcast kill ack-before-save
+    run 1 pn-counter counter duplicate apply-twice
+    run 1 g-counter counter reorder skip-gaps
+    run 1 unique-ids unique_ids kill forget-restarts
+    run 1 lin-kv paxos partition local-read
+    run 1 lin-kv paxos kill forget-votes
+    run 1 lin-kv lease pause trust-renewal
+    run 1 kafka kafka none blind-append
+    run 1 txn-list-append transactions none cached-read
+    ;;
+  correct)
+    run 0 broadcast broadcast all
+    run 0 pn-counter counter all
+    run 0 unique-ids unique_ids all
+    run 0 lin-kv paxos all
+    run 0 lin-kv lease all
+    run 0 kafka kafka all
+    run 0 txn-list-append transactions all
+    ;;
+  *) echo "unknown mode $mode; use bugs or correct" >&2; exit 2 ;;
+esac
+exit $failed
