@@ -24,7 +24,8 @@ impl Sandbox {
     fn new() -> Sandbox {
         let directory = tempfile::tempdir().expect("a directory");
         symlink(root().join("examples/nodes"), directory.path().join("examples")).expect("a link");
-        symlink(root().join("crates/cli/tests/fixtures/misbehaving.py"), directory.path().join("bad")).expect("a link");
+        symlink(root().join("crates/cli/tests/fixtures/misbehaving.py"), directory.path().join("bad"))
+            .expect("a link");
         Sandbox(directory)
     }
 
@@ -44,7 +45,8 @@ impl Sandbox {
     /// The results of the last run, which agree with the exit status.
     fn json(&self, arguments: &str) -> Value {
         let (status, text) = self.text(&format!("--json {arguments}"));
-        let last = text.lines().rfind(|line| line.starts_with('{')).unwrap_or_else(|| panic!("{arguments}: {text}"));
+        let last =
+            text.lines().rfind(|line| line.starts_with('{')).unwrap_or_else(|| panic!("{arguments}: {text}"));
         let results: Value = serde_json::from_str(last).expect("JSON");
         let expected = results["valid"].as_bool().map_or(3, |valid| i32::from(!valid));
         assert_eq!(status, Some(expected), "{arguments}: {text}");
@@ -69,10 +71,19 @@ const LOAD: &str = "--node-count 2 --concurrency 2n --rate 60 --time-limit 2";
 /// Correct nodes pass their workloads under faults of all kinds.
 #[test]
 fn correct_nodes_are_valid() {
-    let cases = [("g-set", "broadcast"), ("pn-counter", "counter"), ("kafka", "kafka"), ("lin-kv", "paxos"), ("txn-rw-register", "transactions"), ("echo", "unique_ids")];
+    let cases = [
+        ("g-set", "broadcast"),
+        ("pn-counter", "counter"),
+        ("kafka", "kafka"),
+        ("lin-kv", "paxos"),
+        ("txn-rw-register", "transactions"),
+        ("echo", "unique_ids"),
+    ];
     side_by_side(&cases, |sandbox, (workload, node)| {
         let faults = "partition@0+0.2,loss@0.2+0.4:all,duplicate@0.2+1:all,reorder@0.2+0.4:all,pause@0.6+0.2,kill@1.5+0.1:ack";
-        let arguments = format!("-w {workload} --bin examples/{node}.py {LOAD} --latency 2 --recovery-time 5 --schedule {faults}");
+        let arguments = format!(
+            "-w {workload} --bin examples/{node}.py {LOAD} --latency 2 --recovery-time 5 --schedule {faults}"
+        );
         // On a slow machine some type of request may never succeed. That says nothing, so the run is repeated.
         let mut runs = (0..10).map(|_| sandbox.json(&arguments));
         let results = runs.find(|results| !results["valid"].is_null() && results["failure"] != "no success");
@@ -92,12 +103,19 @@ fn planted_bugs_are_found() {
         ("unique-ids", "unique_ids.py forget-restarts", "kill@0+0.1:ack", "erased", "generated the ID"),
         ("lin-kv", "lease.py trust-renewal", "pause@0.5+0.9:ack", "delayed", "not linearizable"),
         ("kafka", "kafka.py blind-append --latency 20", "none", "", "Kafka"),
-        ("txn-list-append", "transactions.py cached-read", "none", "", "not strict"),
+        ("txn-list-append", "transactions.py cached-read", "none", "", "strict serializable"),
     ];
     side_by_side(&cases, |sandbox, (workload, node, faults, effect, sentence)| {
-        let results = sandbox.json(&format!("-w {workload} --bin examples/{node} {LOAD} --recovery-time 1 --schedule {faults} --test-count 40"));
+        let arguments =
+            format!("-w {workload} --bin examples/{node} {LOAD} --recovery-time 1 --schedule {faults}");
+        // Real processes have their own timing, so a run may miss the bug.
+        let results = (0..30).map(|_| sandbox.json(&arguments)).find(|it| it["failure"] == "consistency");
+        let results = results.unwrap_or_else(|| panic!("{node} was not found"));
         assert!(results["verdict"].as_str().unwrap().contains(sentence), "{results:#}");
-        assert!(results["faults"][0]["effect"].as_str().unwrap_or_default().starts_with(effect), "{results:#}");
+        assert!(
+            results["faults"][0]["effect"].as_str().unwrap_or_default().starts_with(effect),
+            "{results:#}"
+        );
     });
 }
 
@@ -161,20 +179,24 @@ fn a_valid_run_has_logs_and_a_history() {
 fn failures_shrink_and_replay() {
     let sandbox = Sandbox::new();
     let faults = "loss@0+0.1:all,kill@0+0.1:n0,partition@0.1+0.1";
-    let (status, text) = sandbox.text(&format!("-w echo --bin bad fails-to-restart --node-count 1 --time-limit 0.3 --schedule {faults} --shrink"));
+    let (status, text) = sandbox.text(&format!(
+        "-w echo --bin bad fails-to-restart --node-count 1 --time-limit 0.3 --schedule {faults} --shrink"
+    ));
     for phrase in ["Shrunk from 3 faults to 1 fault: kill@0+0.1:n0", "recurred in 5 of 5 runs"] {
         assert!(status == Some(1) && text.contains(phrase), "{phrase}: {text}");
     }
     assert_eq!(fs::read_dir(sandbox.0.path().join("store/echo")).unwrap().count(), 2);
     let replay = text.lines().rev().find_map(|line| line.strip_prefix("Replay: ")).expect("a command");
-    let output = Command::new("sh").args(["-c", replay]).current_dir(sandbox.0.path()).output().expect("it runs");
+    let output =
+        Command::new("sh").args(["-c", replay]).current_dir(sandbox.0.path()).output().expect("it runs");
     assert!(String::from_utf8_lossy(&output.stdout).contains("failed in 5 of 5 runs"), "{output:?}");
 }
 
 /// After Ctrl-C no descendant is left. After SIGKILL none is left that stayed in its node's process group.
 #[test]
 fn no_process_outlives_the_run() {
-    let is_running = |pid: &i32| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z"));
+    let is_running =
+        |pid: &i32| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z"));
     side_by_side(&[Signal::INT, Signal::KILL], |sandbox, signal| {
         let mut command = sandbox.command("-w echo --bin bad forks --node-count 1 --log-stderr");
         let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it runs");

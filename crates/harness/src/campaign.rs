@@ -266,7 +266,7 @@ impl Campaign<'_> {
             self.subject.run(&trial).inspect_err(|_| _ = std::fs::remove_dir(&trial.directory))?;
         ensure!(!interrupted(), "interrupted");
         if !outcome.faults.is_empty() && outcome.faults.iter().all(|fault| fault.effect.is_none()) {
-            let advice = "no fault had any effect, so this run says nothing about faults; raise --rate or --time-limit";
+            let advice = "no fault had any effect, so this run does not show that faults are tolerated";
             outcome.warnings.push(advice.to_owned());
         }
         let replay = report::replay_command(&self.command_line, &trial, REPLAYS);

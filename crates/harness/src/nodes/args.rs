@@ -27,7 +27,7 @@ pub(crate) struct Args {
     /// How long a client waits for a reply [default: 5; for lin-kv 1, or ten times the latency]
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Program")]
     pub(super) timeout: Option<Duration>,
-    /// How long a node may take to start and answer init [default: 10]
+    /// How long a node may take to start and answer init [default: 10, or 40 with parallel runs; at least the node count]
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Program")]
     pub(super) init_timeout: Option<Duration>,
     /// Time without faults before the final reads [default: 10]

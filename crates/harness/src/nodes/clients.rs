@@ -96,7 +96,8 @@ impl Run<'_> {
     }
 
     fn set_ready(&mut self, node: usize) {
-        (self.nodes[node].stage, self.nodes[node].accepts_peers) = (Stage::Ready, true);
+        self.nodes[node].stage = Stage::Ready;
+        self.nodes[node].admit_peers();
     }
 
     /// Lets an idle client send a request.
@@ -218,7 +219,7 @@ impl Run<'_> {
             if let Some(pending) = client
                 .pending
                 .as_mut()
-                .filter(|_| other.stage == Stage::Starting && self.nodes[node].accepts_peers)
+                .filter(|_| other.stage == Stage::Starting && !self.nodes[node].was_killed)
             {
                 pending.deadline = deadline;
             }
@@ -226,6 +227,10 @@ impl Run<'_> {
         match self.nodes[node].stage {
             Stage::Starting => self.nodes[node].stage = Stage::Initialized,
             _ => self.set_ready(node),
+        }
+        // A peer may need this node's answer for its own `init`, and the first setup waits for that peer.
+        if !self.nodes[node].was_killed {
+            self.nodes[node].admit_peers();
         }
         Ok(())
     }
@@ -280,6 +285,10 @@ impl Run<'_> {
             let Some(pending) = &mut client.pending else { continue };
             if node.stage != Stage::Ready && node.paused {
                 pending.deadline = now + self.program.init_timeout;
+            }
+            // It may be waiting for a peer's message before it answers.
+            if pending.deadline < now + self.program.init_timeout / 4 {
+                node.admit_peers();
             }
             if pending.deadline > now {
                 continue;

@@ -68,6 +68,9 @@ impl Program {
             Name::LinKv => (args.latency.unwrap_or_default() * 10).max(Duration::from_secs(1)),
             _ => Duration::from_secs(5),
         };
+        // Nodes that start together share the CPU.
+        let is_parallel = common.shrink || common.seeds.or(common.repeat).is_some_and(|runs| runs > 1);
+        let start_seconds = nodes.len().max(if is_parallel { 40 } else { 10 }) as u64;
         // Web pages turn `--` into a dash. Maelstrom passes such a word on as well, silently.
         if let Some(word) = arguments.iter().find(|word| word.starts_with(['–', '—'])) {
             eprintln!(
@@ -85,7 +88,7 @@ impl Program {
             clients: common.concurrency.unwrap_or(Concurrency::PerNode(1)).clients(nodes.len())?,
             rate: common.rate.unwrap_or(5.0),
             timeout: args.timeout.unwrap_or(timeout),
-            init_timeout: args.init_timeout.unwrap_or(Duration::from_secs(10)),
+            init_timeout: args.init_timeout.unwrap_or(Duration::from_secs(start_seconds)),
             recovery_time: args.recovery_time.unwrap_or(Duration::from_secs(10)),
             args: args.clone(),
             nodes,

@@ -192,16 +192,22 @@ impl Run<'_> {
         let count = self.nodes.len();
         // A rotation, so that ties and the random choice depend on the seed only.
         let first = rng.below(count as u64) as usize;
-        let running =
-            (0..count).map(|it| (first + it) % count).filter(|&it| self.nodes[it].stage != Stage::Down);
+        let needs_process = matches!(fault.kind, FaultKind::Kill | FaultKind::Pause);
+        let candidates = (0..count)
+            .map(|it| (first + it) % count)
+            .filter(|&it| !needs_process || self.nodes[it].stage != Stage::Down);
         let (targets, reason): (Vec<usize>, _) = match (&fault.aim, acknowledger) {
             (_, Some(node)) => (vec![node], " (right after its acknowledgement)"),
-            (Aim::Busiest, _) => {
-                (running.max_by_key(|&it| self.nodes[it].activity).into_iter().collect(), " (the busiest)")
-            }
-            (Aim::All, _) => (running.collect(), ""),
-            (Aim::Node(name), _) => (running.filter(|&it| self.nodes[it].name == *name).collect(), ""),
-            (Aim::Ack | Aim::Random, _) => (running.take(1).collect(), ""),
+            (Aim::Busiest, _) => (
+                candidates
+                    .max_by_key(|&it| (self.nodes[it].stage != Stage::Down, self.nodes[it].activity))
+                    .into_iter()
+                    .collect(),
+                " (the busiest)",
+            ),
+            (Aim::All, _) => (candidates.collect(), ""),
+            (Aim::Node(name), _) => (candidates.filter(|&it| self.nodes[it].name == *name).collect(), ""),
+            (Aim::Ack | Aim::Random, _) => (candidates.take(1).collect(), ""),
         };
         let target = match targets[..] {
             [] => "no node (down already)".to_owned(),

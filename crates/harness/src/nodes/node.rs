@@ -94,8 +94,9 @@ pub(super) struct Node {
     pub(super) name: String,
     pub(super) stage: Stage,
     pub(super) paused: bool,
-    /// False from a restart until the node is ready or sends to a peer, as if its port were not open yet.
-    pub(super) accepts_peers: bool,
+    pub(super) was_killed: bool,
+    /// Messages from peers that wait while the node starts. Few programs expect one before they have handled `init`.
+    pub(super) held: Option<VecDeque<u8>>,
     /// Input that the process has not taken yet.
     pub(super) backlog: VecDeque<u8>,
     /// When it last took input or had none to take.
@@ -129,7 +130,8 @@ impl Node {
             name: name.to_owned(),
             stage: Stage::Down,
             paused: false,
-            accepts_peers: true,
+            was_killed: false,
+            held: None,
             backlog: VecDeque::new(),
             last_input: Duration::ZERO,
             last_output: Duration::ZERO,
@@ -169,15 +171,26 @@ impl Node {
         let stdout = Lines::new(stdout.into(), registry, Token(3 * number + 1))?;
         let stderr = Lines::new(stderr.into(), registry, Token(3 * number + 2))?;
         self.process = Some(Process { group, stdin, writable: true, stdout, stderr });
-        self.stage = Stage::Starting;
+        (self.stage, self.held) = (Stage::Starting, Some(VecDeque::new()));
         Ok(())
     }
 
     /// Kills the process. Its unread input and output are lost.
     pub(super) fn kill(&mut self) {
         self.process = None;
-        (self.stage, self.paused, self.accepts_peers, self.unanswered) = (Stage::Down, false, false, None);
-        self.backlog = VecDeque::new();
+        (self.stage, self.paused, self.was_killed, self.unanswered) = (Stage::Down, false, true, None);
+        (self.backlog, self.held) = (VecDeque::new(), None);
+    }
+
+    /// Passes on the held messages, and holds no more.
+    pub(super) fn admit_peers(&mut self) {
+        if let Some(mut held) = self.held.take() {
+            self.backlog.append(&mut held);
+        }
+    }
+
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.backlog.len() + self.held.as_ref().map_or(0, VecDeque::len)
     }
 
     pub(super) fn pause(&mut self) {

@@ -169,10 +169,11 @@ impl<'a> Run<'a> {
             }
             let awaits_setup =
                 self.nodes[node].stage == Stage::Initialized && self.clients.all[node].pending.is_none();
-            let is_restart =
-                self.nodes.iter().any(|other| other.stage == Stage::Ready) || self.history.operations > 0;
             // At the start of the run, the setup waits until all nodes are initialized.
-            if awaits_setup && (is_restart || self.nodes.iter().all(|other| other.stage != Stage::Starting)) {
+            if awaits_setup
+                && (self.nodes[node].was_killed
+                    || self.nodes.iter().all(|other| other.stage != Stage::Starting))
+            {
                 self.send_setup(node)?;
             }
         }
@@ -197,13 +198,15 @@ impl<'a> Run<'a> {
 
     fn read_messages(&mut self, node: usize) -> Step {
         self.nodes[node].read_output();
-        let mut line = std::mem::take(&mut self.nodes[node].last_line);
+        let mut line = Vec::new();
         while let Some(next) = self.nodes[node].next_line() {
             line.clear();
             line.extend_from_slice(next);
             self.route(node, &line)?;
         }
-        self.nodes[node].last_line = line;
+        if !line.is_empty() {
+            self.nodes[node].last_line = line;
+        }
         Ok(())
     }
 
@@ -246,7 +249,9 @@ impl<'a> Run<'a> {
         sender.sent_bytes += line.len() as u64;
         sender.last_output = now;
         sender.activity += u64::from(!matches!(dest, Address::Client(_)));
-        sender.accepts_peers |= matches!(dest, Address::Node(_));
+        if matches!(dest, Address::Node(_)) {
+            sender.admit_peers();
+        }
         self.send(Address::Node(node), src, dest, message.body)
     }
 
@@ -287,7 +292,8 @@ impl<'a> Run<'a> {
         }
         match envelope.dest {
             Address::Node(node) => {
-                let (id, backlog) = (envelope.id, &mut self.nodes[node].backlog);
+                let (id, Node { backlog, held, .. }) = (envelope.id, &mut self.nodes[node]);
+                let backlog = held.as_mut().filter(|_| link(envelope).is_some()).unwrap_or(backlog);
                 _ = writeln!(backlog, r#"{{"id":{id},"src":"{src}","dest":"{dest}","body":{body}}}"#);
                 Ok(())
             }
@@ -313,19 +319,18 @@ impl<'a> Run<'a> {
     /// Why a message cannot be delivered now.
     fn obstacle(&mut self, envelope: &Envelope, now: Duration) -> Option<&'static str> {
         let Address::Node(to) = envelope.dest else { return None };
-        let link = link(envelope);
-        if link.is_some_and(|link| !self.nemesis.passes(envelope, link, now)) {
+        if link(envelope).is_some_and(|link| !self.nemesis.passes(envelope, link, now)) {
             return Some("partition");
         }
         let node = &self.nodes[to];
-        if node.stage == Stage::Down || (link.is_some() && !node.accepts_peers) {
+        if node.stage == Stage::Down {
             self.nemesis.count_message(FaultKind::Kill, to);
             return Some("the node is down");
         }
         if node.paused {
             self.nemesis.count_message(FaultKind::Pause, to);
             // The senders are not to blame for this backlog, so it must stay below the limit for floods.
-            if node.backlog.len() > BACKLOG_BYTES_MAX / 2 / self.nodes.len() {
+            if node.queued_bytes() > BACKLOG_BYTES_MAX / 2 / self.nodes.len() {
                 return Some("the paused node's input is full");
             }
         }
@@ -333,14 +338,14 @@ impl<'a> Run<'a> {
     }
 
     fn check_backlog(&self, now: Duration) -> Step {
-        let queued: usize = self.nodes.iter().map(|node| node.backlog.len()).sum();
+        let queued: usize = self.nodes.iter().map(Node::queued_bytes).sum();
         if queued + self.network.delayed_bytes <= BACKLOG_BYTES_MAX {
             return Ok(());
         }
         let most = |measure: fn(&Node) -> u64| {
             (0..self.nodes.len()).max_by_key(|&it| measure(&self.nodes[it])).unwrap_or(0)
         };
-        let (sender, receiver) = (most(|node| node.sent_bytes), most(|node| node.backlog.len() as u64));
+        let (sender, receiver) = (most(|node| node.sent_bytes), most(|node| node.queued_bytes() as u64));
         let (limit, stalled) = (BACKLOG_BYTES_MAX >> 20, now.saturating_sub(self.nodes[receiver].last_input));
         let is_silent = now.saturating_sub(self.nodes[receiver].last_output) > self.program.timeout;
         if stalled > self.program.timeout && is_silent && !self.nodes[receiver].paused {

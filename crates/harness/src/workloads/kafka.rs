@@ -13,6 +13,9 @@ use super::{KeyPool, Missing, Reply, Request, Workload};
 /// How many keys a final poll asks for, so that it does not time out.
 const FINAL_POLL_KEYS: usize = 8;
 
+/// How many final polls of a client may miss an acknowledged message. A poll is allowed to be stale.
+const STALE_POLLS: u32 = 200;
+
 type Offsets = BTreeMap<String, i64>;
 
 #[derive(Default)]
@@ -20,12 +23,13 @@ struct Consumer {
     /// The assigned keys, each with the next offset to poll.
     positions: Offsets,
     uncommitted: Offsets,
+    stale_polls: u32,
 }
 
 pub(super) struct Kafka {
     keys: KeyPool,
-    /// The keys that have an acknowledged message.
-    existing: BTreeSet<String>,
+    /// The keys that have an acknowledged message, each with the highest offset.
+    existing: Offsets,
     consumers: HashMap<usize, Consumer>,
     /// For each client of the final reads, the keys that it has not read to their end.
     unread: HashMap<usize, Offsets>,
@@ -34,7 +38,7 @@ pub(super) struct Kafka {
 
 impl Kafka {
     pub(super) fn new(keys: KeyPool, rng: Rng) -> Kafka {
-        Kafka { keys, existing: BTreeSet::new(), consumers: HashMap::new(), unread: HashMap::new(), rng }
+        Kafka { keys, existing: Offsets::new(), consumers: HashMap::new(), unread: HashMap::new(), rng }
     }
 
     fn polled(&mut self, client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
@@ -44,7 +48,7 @@ impl Kafka {
             .get::<Messages>("msgs")
             .ok_or("lists of [offset, message] for each key in \"msgs\"")?;
         let mut messages = messages.unwrap_or_default();
-        let Consumer { positions, uncommitted } = self.consumers.entry(client).or_default();
+        let Consumer { positions, uncommitted, stale_polls } = self.consumers.entry(client).or_default();
         let positions = if request.is_final { self.unread.entry(client).or_default() } else { positions };
         let mut result = BTreeMap::new();
         for (key, from) in request.body["offsets"].as_object().into_iter().flatten() {
@@ -55,8 +59,11 @@ impl Kafka {
                     positions.insert(key.clone(), last.saturating_add(1));
                     uncommitted.insert(key.clone(), last);
                 }
-                None if request.is_final => _ = positions.remove(key),
-                None => {}
+                None if !request.is_final => {}
+                None if from.as_i64() <= self.existing.get(key).copied() && *stale_polls < STALE_POLLS => {
+                    *stale_polls += 1
+                }
+                None => _ = positions.remove(key),
             }
             if !records.is_empty() {
                 result.insert(key, records);
@@ -88,7 +95,7 @@ impl Workload for Kafka {
             return poll(positions);
         }
         let keys: BTreeSet<String> = (0..3).map(|_| self.keys.read(&mut self.rng).to_string()).collect();
-        let keys: Vec<&String> = keys.intersection(&self.existing).collect();
+        let keys: Vec<&String> = keys.iter().filter(|key| self.existing.contains_key(*key)).collect();
         if consumes && !keys.is_empty() {
             let request = Request::new("list_committed_offsets", json!({"keys": keys}));
             return Request { function: Some("assign"), value: json!(keys), ..request };
@@ -103,7 +110,9 @@ impl Workload for Kafka {
             "send" => {
                 let offset: i64 = reply.body.get("offset").ok_or("an integer \"offset\"")?;
                 let key = &request.body["key"];
-                self.existing.extend(key.as_str().map(str::to_owned));
+                let highest =
+                    self.existing.entry(key.as_str().unwrap_or_default().to_owned()).or_insert(offset);
+                *highest = offset.max(*highest);
                 Ok(json!([["send", key, [offset, request.body["msg"]]]]))
             }
             "poll" => self.polled(client, request, reply),
@@ -127,10 +136,10 @@ impl Workload for Kafka {
 
     fn final_read(&mut self, client: usize) -> Option<Request> {
         let Some(unread) = self.unread.get(&client) else {
-            self.unread.insert(client, self.existing.iter().map(|key| (key.clone(), 0)).collect());
+            self.unread.insert(client, self.existing.keys().map(|key| (key.clone(), 0)).collect());
             let assign = Request {
                 body: Value::Null,
-                value: json!(self.existing),
+                value: self.existing.keys().map(String::as_str).collect(),
                 ..Request::query("assign", json!({}))
             };
             return (!self.existing.is_empty()).then_some(assign);
