@@ -97,6 +97,21 @@ year protocol="raft" days="365":
 mutants protocol="raft":
     cargo run --release -p synod-cli --features mutants -- simulate mutants --protocol {{protocol}} --into docs/simulator/mutants-{{protocol}}.md
 
+# How soon `synod test` finds the planted bugs of the example nodes (docs/figures.md).
+test-bugs filter="":
+    cargo build --release
+    examples/nodes/test.sh target/release/synod bugs {{filter}}
+
+# The correct example nodes, 100 seeds each under all faults (docs/figures.md).
+test-seeds filter="":
+    cargo build --release
+    examples/nodes/test.sh target/release/synod correct {{filter}}
+
+# Messages a second that `synod test` routes among five nodes (docs/figures.md).
+bench-routing:
+    cargo build --release -p synod-cli -p synod-harness --bin synod --example relay
+    target/release/synod test -w echo --bin target/release/examples/relay --time-limit 10 --store target/store
+
 # Real members under kills, pauses, partitions and membership changes (docs/test-cluster.md): `just test-cluster /usr/bin/etcd --seeds 10`.
 test-cluster program="target/release/synod" *flags:
     cargo run --release -- test --cluster {{program}} --store target/store {{flags}}
