@@ -69,8 +69,15 @@ pub fn judge(recording: &Recording, requirement: Requirement, directory: &Path) 
         std::fs::write(&page, html::page(history, report))
             .with_context(|| format!("cannot write {}", page.display()))?;
     }
-    let operations = ruling.operations.iter().map(|&i| &history.operations[i as usize]);
-    let at = operations.map(|it| if it.is_unknown() { it.invoked } else { it.completed }).max();
-    let at = at.map(|nanos| Duration::from_nanos(nanos.max(0) as u64));
-    Ok(Verdict { validity, sentence: ruling.sentence, evidence: ruling.explanation, at })
+    let (mut at, mut evidence) = (None, ruling.explanation);
+    for operation in ruling.operations.iter().map(|&i| &history.operations[i as usize]) {
+        let time = |nanos: i64| Duration::from_nanos(nanos.max(0) as u64);
+        at = at.max(Some(time(if operation.is_unknown() { operation.invoked } else { operation.completed })));
+        // The checker knows no unit of time. The report and the page use seconds.
+        let seconds = |nanos| format!("{:.6} s", time(nanos).as_secs_f64());
+        let (invoked, completed) = (operation.invoked, operation.completed);
+        evidence = evidence.replace(&format!("[{invoked}, "), &format!("[{}, ", seconds(invoked)));
+        evidence = evidence.replace(&format!(", {completed}]"), &format!(", {}]", seconds(completed)));
+    }
+    Ok(Verdict { validity, sentence: ruling.sentence, evidence, at })
 }

@@ -120,6 +120,7 @@ $("evidence").textContent = D.evidence;
 $("command").textContent = D.command;
 $("head").classList.toggle("failed", violations.length > 0 || D.valid === false);
 $("head").classList.toggle("unknown", D.valid === null);
+$("events").style.setProperty("--who", `max(6.5em, ${D.nodes.map(name => name.length).sort((a, b) => b - a).slice(0, 2).reduce((sum, length) => sum + length, 3)}ch)`);
 $("story").append(...D.story.map(([text, time]) => {
   const item = document.createElement("li");
   if (!time) { item.textContent = text; return item; }
