@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::history::HISTORY_BYTES_MAX;
-use super::node::Stage;
+use super::node::{Node, Stage};
 use super::run::{Run, Step};
 use crate::events::Kind;
 
@@ -15,6 +15,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// How long the final reads of `synod test` may take in all.
 const FINAL_READS_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// How many rounds of requests restarted nodes get after the load, and the time after which no round starts.
+const CLOSING_ROUNDS: (usize, Duration) = (10, Duration::from_secs(2));
 
 /// How far the load may fall behind its rate and still catch up.
 const CATCH_UP: Duration = Duration::from_millis(50);
@@ -30,6 +33,7 @@ impl Run<'_> {
         self.events.mark(Kind::Note, None, healed, "the load and all faults end");
         self.settle()?;
         if !self.workload.has_final_reads() || self.history.operations == 0 {
+            self.exercise_restarted_nodes()?;
             return self.probe_unresponsive_nodes(healed).map(|()| None);
         }
         let recovered = self.now() + self.program.recovery_time;
@@ -75,7 +79,7 @@ impl Run<'_> {
     }
 
     /// Lets a random idle client send a request, if there is one whose node is ready and `eligible`.
-    fn send_next(&mut self, eligible: impl Fn(&super::node::Node) -> bool) -> Step<bool> {
+    fn send_next(&mut self, eligible: fn(&Node) -> bool) -> Step<bool> {
         let idle = &self.clients.idle;
         let can_send = |place: &usize| {
             let node = &self.nodes[self.clients.all[idle[*place]].node];
@@ -91,14 +95,28 @@ impl Run<'_> {
         self.request(client, request).map(|()| true)
     }
 
+    /// A node that starts slowly may have got no request since its restart, and then nothing shows what it has lost.
+    fn exercise_restarted_nodes(&mut self) -> Step {
+        let (rounds, end) = (CLOSING_ROUNDS.0, self.now() + CLOSING_ROUNDS.1);
+        for _ in 0..rounds {
+            if self.now() < end && self.program.rate > 0.0 {
+                self.send_round(|node| node.was_killed)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Each client of an `eligible` node sends one request, and waits for the result.
+    fn send_round(&mut self, eligible: fn(&Node) -> bool) -> Step {
+        while self.send_next(eligible)? {}
+        self.settle()
+    }
+
     /// A timeout under faults is normal. A node whose last request timed out now gets more, to show that it is alive.
     fn probe_unresponsive_nodes(&mut self, healed: Duration) -> Step {
         let (start, end) = (self.now(), healed + self.program.recovery_time);
         loop {
-            while self.send_next(|node| node.unanswered.is_some())? {}
-            while !self.clients.are_idle() {
-                self.turn(Duration::MAX)?;
-            }
+            self.send_round(|node| node.unanswered.is_some())?;
             if self.now() >= end || self.nodes.iter().all(|node| node.unanswered.is_none()) {
                 break;
             }

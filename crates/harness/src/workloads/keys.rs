@@ -26,8 +26,9 @@ impl KeyPool {
         rng.below(count).min(rng.below(count)) as usize
     }
 
+    /// Some reads go to keys that are no longer written, where no later write can hide lost data.
     pub(super) fn read(&self, rng: &mut Rng) -> u64 {
-        self.active[self.pick(rng)].0
+        if rng.chance(0.25) { rng.below(self.next_key) } else { self.active[self.pick(rng)].0 }
     }
 
     /// A key and its next value, from 1.
