@@ -11,9 +11,9 @@
 //! | [`judge`] | the checker's verdict on a recorded history |
 //! | [`outcome`], [`events`] | the result of a run, and the events for its page |
 //! | [`campaign`] | many seeds side by side, repetition, shrinking, reports |
+//! | [`cluster`] | the subject of `--cluster`: real members of Synod or etcd |
 //!
 //! `nodes` is the subject for programs that speak Maelstrom's protocol, and `workloads` are its clients.
-//! | [`cluster`] | the subject of `--cluster`: real members of Synod or etcd |
 
 pub mod args;
 pub mod campaign;
