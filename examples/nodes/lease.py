@@ -4,12 +4,12 @@
 Bug: trust-renewal believes that it holds the lease until a renewal fails, and does not look at the clock.
 """
 
-import asyncio
 import contextlib
 import os
 import time
+from collections.abc import AsyncIterator
 
-from node import UNAVAILABLE, Body, Error, Node
+from node import UNAVAILABLE, Body, Error, Node, Wait
 from register import apply
 
 LEASE_MS = 400
@@ -17,7 +17,18 @@ LEASE_MS = 400
 node = Node("trust-renewal")
 # The record as this node last wrote it, while it holds the lease.
 held: Body | None = None
-writing = asyncio.Lock()
+is_writing = False
+
+
+@contextlib.asynccontextmanager
+async def writing() -> AsyncIterator[None]:
+    global is_writing
+    await Wait(until=lambda: not is_writing)
+    is_writing = True
+    try:
+        yield
+    finally:
+        is_writing = False
 
 
 def now_ms() -> int:
@@ -36,7 +47,7 @@ async def replace(old: Body, data: Body) -> bool:
 
 
 async def renew() -> None:
-    async with writing:
+    async with writing():
         with contextlib.suppress(Error):
             record = held or await node.get("record", {"owner": None, "until": 0, "version": 0, "data": {}})
             if record["owner"] == os.getpid() or record["until"] < now_ms():
@@ -44,7 +55,7 @@ async def renew() -> None:
 
 
 async def update(request: Body) -> Body:
-    async with writing:
+    async with writing():
         if held is None:
             raise Error(UNAVAILABLE)
         key = str(request["key"])

@@ -1,12 +1,15 @@
-"""What the example nodes share: messages, calls, timers, and state that survives a kill."""
+"""What the example nodes share: messages, calls, timers, and state that survives a kill.
 
-import asyncio
+Handlers are coroutines on a small scheduler of their own, because importing asyncio would triple the time of each restart.
+"""
+
 import json
+import math
 import os
+import select
 import sys
 import time
-from collections.abc import Callable, Coroutine
-from pathlib import Path
+from collections.abc import Callable, Coroutine, Generator
 from typing import Any
 
 Body = dict[str, Any]
@@ -27,6 +30,17 @@ class Error(Exception):
         self.code = code
 
 
+class Wait:
+    """Suspends a handler until a condition holds or the time is over."""
+
+    def __init__(self, seconds: float = math.inf, until: Callable[[], bool] = lambda: False) -> None:
+        self.deadline = time.monotonic() + seconds
+        self.until = until
+
+    def __await__(self) -> Generator["Wait", None, None]:
+        yield self
+
+
 class Node:
     """A node. The program's argument, if there is one, names the planted bug to turn on."""
 
@@ -38,7 +52,8 @@ class Node:
         self.peers: list[str] = []
         self._handlers: dict[str, Handler] = {}
         self._timers: list[tuple[float, Callable[[], Coroutine[Any, Any, None]]]] = []
-        self._calls: dict[int, asyncio.Future[Body]] = {}
+        self._waiting: dict[Coroutine[Any, Any, None], Wait] = {}
+        self._replies: dict[int, dict[str, Body]] = {}
         # A late reply to a call from before a restart must not match a new call.
         self._last_id = time.time_ns() // 1000
 
@@ -53,20 +68,22 @@ class Node:
     def send(self, dest: str, body: Body) -> None:
         print(json.dumps({"src": self.name, "dest": dest, "body": body}), flush=True)
 
-    async def call(self, dest: str, body: Body, timeout: float = 1.0) -> Body:
+    async def call_all(self, dests: list[str], body: Body, enough: int, timeout: float) -> list[Body]:
+        """Sends a request to several nodes. Returns the first `enough` replies, or fewer after the timeout."""
         self._last_id += 1
         number = self._last_id
-        self._calls[number] = asyncio.get_running_loop().create_future()
-        self.send(dest, {**body, "msg_id": number})
-        try:
-            reply = await asyncio.wait_for(self._calls[number], timeout)
-        except TimeoutError:
-            raise Error(TIMEOUT) from None
-        finally:
-            del self._calls[number]
-        if reply["type"] == "error":
-            raise Error(reply["code"])
-        return reply
+        self._replies[number] = {}
+        for dest in dests:
+            self.send(dest, {**body, "msg_id": number})
+        await Wait(timeout, until=lambda: len(self._replies[number]) >= enough)
+        return list(self._replies.pop(number).values())
+
+    async def call(self, dest: str, body: Body) -> Body:
+        for reply in await self.call_all([dest], body, enough=1, timeout=1):
+            if reply["type"] == "error":
+                raise Error(reply["code"])
+            return reply
+        raise Error(TIMEOUT)
 
     async def get(self, key: str, default: Any) -> Any:
         """Reads from lin-kv."""
@@ -88,30 +105,38 @@ class Node:
         return True
 
     def run(self) -> None:
-        asyncio.run(self._serve())
+        rest = b""
+        while True:
+            deadline = min([wait.deadline for wait in self._waiting.values()] + [time.monotonic() + 1])
+            if select.select([0], [], [], max(0, deadline - time.monotonic()))[0]:
+                if not (chunk := os.read(0, 1 << 16)):
+                    return
+                *lines, rest = (rest + chunk).split(b"\n")
+                for message in map(json.loads, lines):
+                    self._receive(message["src"], message["body"])
+            while task := next((task for task, wait in self._waiting.items() if is_over(wait)), None):
+                self._step(task)
 
-    async def _serve(self) -> None:
-        lines = asyncio.StreamReader(limit=1 << 23)
-        await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
-        # An exception in any task ends the process.
-        async with asyncio.TaskGroup() as tasks:
-            async for line in lines:
-                message = json.loads(line)
-                src, body = message["src"], message["body"]
-                if "in_reply_to" in body:
-                    call = self._calls.get(body["in_reply_to"])
-                    if call is not None and not call.done():
-                        call.set_result(body)
-                elif body["type"] == "init":
-                    self.name = body["node_id"]
-                    self.peers = [name for name in body["node_ids"] if name != self.name]
-                    print(f"{self.name} starts as process {os.getpid()}", file=sys.stderr)
-                    self.send(src, {"type": "init_ok", "in_reply_to": body["msg_id"]})
-                    for seconds, action in self._timers:
-                        tasks.create_task(repeat(seconds, action))
-                else:
-                    tasks.create_task(self._handle(src, body))
-            sys.exit()
+    def _step(self, task: Coroutine[Any, Any, None]) -> None:
+        self._waiting.pop(task, None)
+        try:
+            self._waiting[task] = task.send(None)
+        except StopIteration:
+            pass
+
+    def _receive(self, src: str, body: Body) -> None:
+        if "in_reply_to" in body:
+            # By sender, so that a duplicate does not count twice.
+            self._replies.get(body["in_reply_to"], {}).setdefault(src, body)
+        elif body["type"] == "init":
+            self.name = body["node_id"]
+            self.peers = [name for name in body["node_ids"] if name != self.name]
+            print(f"{self.name} starts as process {os.getpid()}", file=sys.stderr)
+            self.send(src, {"type": "init_ok", "in_reply_to": body["msg_id"]})
+            for seconds, action in self._timers:
+                self._step(repeat(seconds, action))
+        else:
+            self._step(self._handle(src, body))
 
     async def _handle(self, src: str, body: Body) -> None:
         try:
@@ -122,18 +147,26 @@ class Node:
             self.send(src, {**reply, "in_reply_to": body["msg_id"]})
 
 
+def is_over(wait: Wait) -> bool:
+    return wait.until() or wait.deadline <= time.monotonic()
+
+
 async def repeat(seconds: float, action: Callable[[], Coroutine[Any, Any, None]]) -> None:
     while True:
         await action()
-        await asyncio.sleep(seconds)
+        await Wait(seconds)
 
 
 def load(name: str, default: Any) -> Any:
     """Reads a file in the node's directory, which is the current one and survives a kill."""
-    return json.loads(Path(name).read_text()) if Path(name).exists() else default
+    if not os.path.exists(name):
+        return default
+    with open(name) as file:
+        return json.load(file)
 
 
 def save(name: str, value: Any) -> None:
     """Replaces a file in one step. A real program would also sync it, in case the power fails."""
-    Path("new").write_text(json.dumps(value))
-    Path("new").replace(name)
+    with open("new", "w") as file:
+        file.write(json.dumps(value))
+    os.replace("new", name)

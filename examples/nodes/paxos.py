@@ -4,12 +4,10 @@
 Bugs: local-read answers reads without a quorum; forget-votes keeps the acceptor's state only in memory.
 """
 
-import asyncio
-import contextlib
-import random
+import os
 import time
 
-from node import TIMEOUT, UNAVAILABLE, Body, Error, Node, load, save
+from node import TIMEOUT, UNAVAILABLE, Body, Error, Node, Wait, load, save
 from register import apply
 
 node = Node("local-read", "forget-votes")
@@ -44,19 +42,12 @@ async def accept(src: str, body: Body) -> None:
 
 
 async def majority(body: Body) -> list[Body] | None:
-    async def ask(name: str) -> Body | None:
-        with contextlib.suppress(Error):
-            return await node.call(name, body, timeout=0.3)
-        return None
-
+    """The replies of the first majority to answer, unless one of them refuses."""
     names = [node.name, *node.peers]
-    replies = []
-    for call in asyncio.as_completed([ask(name) for name in names]):
-        if (reply := await call) is not None:
-            replies.append(reply)
-        if 2 * len(replies) > len(names):
-            return replies
-    return None
+    enough = len(names) // 2 + 1
+    replies = await node.call_all(names, body, enough, timeout=0.3)
+    granted = [reply for reply in replies if reply["type"] != "error"]
+    return granted if len(granted) >= enough else None
 
 
 async def propose(request: Body) -> Body:
@@ -70,7 +61,7 @@ async def propose(request: Body) -> Body:
                 return reply
             # A minority may have accepted it, and a later round may complete it.
             raise Error(TIMEOUT)
-        await asyncio.sleep(random.uniform(0, 0.05))
+        await Wait(ord(os.urandom(1)) / 5000)
     raise Error(UNAVAILABLE)
 
 

@@ -7,6 +7,7 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,6 +17,14 @@ use tempfile::TempDir;
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
+
+/// `PATH` with the real `python3` in front. A version manager's wrapper would double the time of each start.
+static PATH: LazyLock<String> = LazyLock::new(|| {
+    let script =
+        "import os, sys; print(os.path.dirname(sys.executable), os.environ['PATH'], sep=':', end='')";
+    let output = Command::new("python3").args(["-c", script]).output().expect("python3 is installed");
+    String::from_utf8(output.stdout).expect("a path")
+});
 
 /// A directory for runs, with links to the `examples` and to the node `bad`.
 struct Sandbox(TempDir);
@@ -32,7 +41,7 @@ impl Sandbox {
     fn command(&self, arguments: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
         command.args(["test", "--init-timeout", "60"]).args(arguments.split_whitespace());
-        command.current_dir(self.0.path()).env("PYTHONDONTWRITEBYTECODE", "1");
+        command.current_dir(self.0.path()).env("PATH", &*PATH).env("PYTHONDONTWRITEBYTECODE", "1");
         command
     }
 
@@ -187,8 +196,12 @@ fn failures_shrink_and_replay() {
     }
     assert_eq!(fs::read_dir(sandbox.0.path().join("store/echo")).unwrap().count(), 2);
     let replay = text.lines().rev().find_map(|line| line.strip_prefix("Replay: ")).expect("a command");
-    let output =
-        Command::new("sh").args(["-c", replay]).current_dir(sandbox.0.path()).output().expect("it runs");
+    let output = Command::new("sh")
+        .args(["-c", replay])
+        .env("PATH", &*PATH)
+        .current_dir(sandbox.0.path())
+        .output()
+        .expect("it runs");
     assert!(String::from_utf8_lossy(&output.stdout).contains("failed in 5 of 5 runs"), "{output:?}");
 }
 
