@@ -7,7 +7,7 @@ synod=${1:?the synod program} mode=${2:?bugs or correct} filter=${3:-}
 here=$(dirname "$0") store=$(mktemp -d) failed=0
 trap 'rm -rf "$store"' EXIT
 
-# Arguments: expected exit status, workload, node, faults, and the bug if any.
+# Arguments: expected exit status, workload, node, faults, and the bug or further flags.
 run() {
   [[ "$*" == *"$filter"* ]] || return 0
   local status=0 start=$SECONDS
@@ -34,7 +34,7 @@ case $mode in
     run 0 broadcast broadcast all
     run 0 pn-counter counter all
     run 0 unique-ids unique_ids all
-    run 0 lin-kv paxos all
+    run 0 lin-kv paxos all --recovery-time=10
     run 0 lin-kv lease all
     run 0 kafka kafka all
     run 0 txn-list-append transactions all

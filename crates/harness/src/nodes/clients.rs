@@ -293,6 +293,12 @@ impl Run<'_> {
             if pending.deadline > now {
                 continue;
             }
+            // A busy machine is no fault of a node that is starting.
+            if node.stage == Stage::Starting
+                && now < pending.sent + self.program.init_timeout + node.time_starved()
+            {
+                continue;
+            }
             node.unanswered.get_or_insert_with(|| (pending.sent, excerpt(&pending.request.body.to_string())));
             if node.stage != Stage::Ready {
                 return Err(self.hangs(number));

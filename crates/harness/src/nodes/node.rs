@@ -278,6 +278,16 @@ impl Node {
         Ok(())
     }
 
+    /// How long the process has been ready to run but had no CPU. Only Linux reports that.
+    pub(super) fn time_starved(&self) -> Duration {
+        let stat = self
+            .process
+            .as_ref()
+            .and_then(|it| fs::read_to_string(format!("/proc/{}/schedstat", it.group.child.id())).ok());
+        stat.and_then(|stat| stat.split(' ').nth(1)?.parse().ok())
+            .map_or(Duration::ZERO, Duration::from_nanos)
+    }
+
     /// How the process has ended, if it has: "exited with status 1".
     pub(super) fn exit(&mut self) -> Option<String> {
         let status = self.process.as_mut()?.group.child.try_wait().ok()??;

@@ -19,6 +19,9 @@ const FINAL_READS_TIME_MAX: Duration = Duration::from_secs(120);
 /// How many rounds of requests restarted nodes get after the load, and the time after which no round starts.
 const CLOSING_ROUNDS: (usize, Duration) = (10, Duration::from_secs(2));
 
+/// The pace of requests while a cluster that has refused them recovers.
+const ROUND_INTERVAL: Duration = Duration::from_millis(100);
+
 /// How far the load may fall behind its rate and still catch up.
 const CATCH_UP: Duration = Duration::from_millis(50);
 
@@ -34,6 +37,7 @@ impl Run<'_> {
         self.settle()?;
         if !self.workload.has_final_reads() || self.history.operations == 0 {
             self.exercise_restarted_nodes()?;
+            self.await_successes(healed)?;
             return self.probe_unresponsive_nodes(healed).map(|()| None);
         }
         let recovered = self.now() + self.program.recovery_time;
@@ -101,6 +105,21 @@ impl Run<'_> {
         for _ in 0..rounds {
             if self.now() < end && self.program.rate > 0.0 {
                 self.send_round(|node| node.was_killed)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// If faults have kept a type of request from ever succeeding, it gets the recovery time to do so.
+    fn await_successes(&mut self, healed: Duration) -> Step {
+        let end = healed + self.program.recovery_time;
+        let lacks_success =
+            |run: &Self| run.history.tallies.values().any(|tally| tally.ok + tally.mismatched == 0);
+        while !self.trial.schedule.0.is_empty() && self.now() < end && lacks_success(self) {
+            let next = self.now() + ROUND_INTERVAL;
+            self.send_round(|_| true)?;
+            while self.now() < next {
+                self.turn(next)?;
             }
         }
         Ok(())
