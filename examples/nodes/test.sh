@@ -26,7 +26,7 @@ case $mode in
     run 1 unique-ids unique_ids kill forget-restarts
     run 1 lin-kv paxos partition local-read
     run 1 lin-kv paxos kill forget-votes
-    run 1 lin-kv lease pause trust-renewal
+    run 1 lin-kv lease pause trust-renewal --concurrency=30n
     run 1 kafka kafka none blind-append
     run 1 txn-list-append transactions none cached-read
     ;;

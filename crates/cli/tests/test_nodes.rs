@@ -110,13 +110,20 @@ fn planted_bugs_are_found() {
         ("pn-counter", "counter.py apply-twice", "duplicate@0+9:all", "duplicated", "the final read"),
         ("g-counter", "counter.py skip-gaps", "reorder@0+9:all", "reordered", "the final read"),
         ("unique-ids", "unique_ids.py forget-restarts", "kill@0+0.1:ack", "erased", "generated the ID"),
-        ("lin-kv", "lease.py trust-renewal", "pause@0.5+0.9:ack", "delayed", "not linearizable"),
+        // A stale read must start late in the pause, so some client must still be free by then.
+        (
+            "lin-kv",
+            "lease.py trust-renewal --concurrency 50n --timeout 5",
+            "pause@0.2+1.4:ack",
+            "delayed",
+            "not linearizable",
+        ),
         ("kafka", "kafka.py blind-append --latency 20", "none", "", "Kafka"),
         ("txn-list-append", "transactions.py cached-read", "none", "", "strict serializable"),
     ];
     side_by_side(&cases, |sandbox, (workload, node, faults, effect, sentence)| {
         let arguments =
-            format!("-w {workload} --bin examples/{node} {LOAD} --recovery-time 1 --schedule {faults}");
+            format!("-w {workload} {LOAD} --bin examples/{node} --recovery-time 1 --schedule {faults}");
         // Real processes have their own timing, so a run may miss the bug.
         let results = (0..30).map(|_| sandbox.json(&arguments)).find(|it| it["failure"] == "consistency");
         let results = results.unwrap_or_else(|| panic!("{node} was not found"));

@@ -112,6 +112,7 @@ pub(super) struct Node {
     /// How many of its messages to clients answered no pending request, and the last of them.
     pub(super) strays: (u64, String),
     pub(super) log_bytes: u64,
+    pub(super) log_lines: u64,
     pub(super) log_tail: VecDeque<String>,
     log: File,
     directory: PathBuf,
@@ -142,6 +143,7 @@ impl Node {
             unanswered: None,
             strays: (0, String::new()),
             log_bytes: 0,
+            log_lines: 0,
             log_tail: VecDeque::new(),
             log,
             directory,
@@ -273,6 +275,7 @@ impl Node {
                 self.log_tail.pop_front();
             }
             self.log_tail.push_back(excerpt(&line));
+            self.log_lines += 1;
             each(&line);
         }
         Ok(())

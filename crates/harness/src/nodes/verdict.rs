@@ -1,5 +1,7 @@
 //! Concludes a run: the verdict on a node that misbehaved or on the history, and the figures.
 
+use std::time::Duration;
+
 use serde_json::{Map, json};
 
 use super::history::Tally;
@@ -9,7 +11,7 @@ use crate::events::excerpt;
 use crate::outcome::{Figure, Outcome, Validity, Verdict, counted};
 use crate::schedule::FaultKind;
 
-/// From this many messages a second, on average, a node gets a warning for flooding.
+/// From this many messages or log lines a second, on average, a node gets a warning for flooding.
 const FLOOD_RATE: f64 = 10_000.0;
 
 /// Under faults, so many requests of one type must have failed before none succeeding is more than bad luck.
@@ -64,6 +66,16 @@ impl Run<'_> {
             ([], _) if node.sent == 0 => {
                 "; it has printed nothing (flush standard output after each message)".to_owned()
             }
+            _ if node.sent > 0
+                && self.now() < node.last_output + Duration::from_secs(1)
+                && node.strays.1.is_empty() =>
+            {
+                format!(
+                    "; it keeps printing, {} so far{}",
+                    counted(node.sent, "message"),
+                    node.last_message()
+                )
+            }
             ([], stray) if stray.is_empty() => String::new(),
             ([], stray) => {
                 format!("; this reply of it matches no request (check \"dest\" and \"in_reply_to\"): {stray}")
@@ -93,21 +105,21 @@ impl Run<'_> {
                 verdict
             }
         };
+        let (seconds, limit) = (end.as_secs_f64().max(1.0), FLOOD_RATE.max(10.0 * self.program.rate));
         for node in &self.nodes {
-            let rate = node.sent as f64 / end.as_secs_f64().max(1.0);
-            if rate > FLOOD_RATE.max(10.0 * self.program.rate) && !verdict.is_invalid() {
-                let (name, sent, last) = (&node.name, node.sent, node.last_message());
+            let (name, rate) = (&node.name, node.sent as f64 / seconds);
+            if rate > limit {
+                let (sent, last) = (node.sent, node.last_message());
                 self.warnings.push(format!(
                     "{name} floods the network with {sent} messages, {rate:.0} a second{last}"
                 ));
             }
-            if node.log_bytes > LOG_BYTES_MAX {
-                let (name, size, last) =
-                    (&node.name, node.log_bytes >> 20, node.log_tail.iter().rev().nth(1));
-                let (kept, last) = (LOG_BYTES_MAX >> 20, last.map_or("", String::as_str));
-                self.warnings.push(format!(
-                    "{name} floods its standard error with {size} MiB, of which the log keeps {kept}: {last}"
-                ));
+            if node.log_bytes > LOG_BYTES_MAX || node.log_lines as f64 / seconds > limit {
+                // The very last line may be incomplete.
+                let line = node.log_tail.iter().rev().nth(1).map_or("", String::as_str);
+                let (lines, size, kept) =
+                    (counted(node.log_lines, "line"), node.log_bytes >> 20, LOG_BYTES_MAX >> 20);
+                self.warnings.push(format!("{name} floods its standard error with {lines}, {size} MiB (the log keeps up to {kept}): {line}"));
             }
         }
         self.warnings.extend(self.workload.warning());
