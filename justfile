@@ -37,6 +37,21 @@ limits:
 crash rounds="50":
     SYNOD_CRASH_ROUNDS={{rounds}} cargo test --release -p synod-cli --test crash -- --nocapture
 
+# A rolling upgrade under load from each earlier release, with users on where it has them: nothing lost, equal hashes.
+upgrade: (_release "52962e6") (_release "c7cbf02")
+    cargo build --release
+    bench/upgrade target/releases/52962e6/bin/synod target/release/synod
+    bench/upgrade target/releases/c7cbf02/bin/synod target/release/synod --users
+
+# Builds an earlier commit of this repository into target/releases, once.
+_release commit:
+    #!/bin/sh -eu
+    root=target/releases/{{commit}}
+    [ ! -e $root/bin/synod ] || exit 0
+    source=$(mktemp -d) && trap 'rm -rf "$source"' EXIT
+    git archive {{commit}} | tar -x -C "$source"
+    cargo install --locked --path "$source/crates/cli" --root $root
+
 # The seam in one thread: commands a second through three replicas.
 bench-seam:
     cargo run --release -p synod-replica --example seam

@@ -153,6 +153,8 @@ pub fn rough_plan<F: Family>(
     let wishes = RunOptions { nodes: Some(nodes), faults, safety: lasts, options, ..RunOptions::default() };
     let mut plan = draw::<F>(seed, &wishes)?;
     (plan.clients, plan.watchers, plan.passers, plan.loyal) = (0, 0, false, false);
+    // The experiments tell a refusal from a timeout.
+    plan.waits_for_leader = false;
     plan.snapshot_every = 1 << 40;
     plan.applies_max = 8192;
     plan.patience = plan.answer * 2;

@@ -13,6 +13,12 @@ pub trait Described: Protocol {
     /// Whether all replicas deliver in the same order.
     const ORDER: Order = Order::Total;
 
+    /// Which member does the work that only one may do.
+    const COORDINATOR: Coordinator = Coordinator::Leader;
+
+    /// Whether members can be added and removed.
+    const CHANGES_MEMBERS: bool = true;
+
     /// How many of `members` may fail for good while the others keep deciding.
     #[must_use]
     fn losses_max(members: usize) -> usize {
@@ -41,4 +47,16 @@ pub enum Order {
     /// Causal order: deliveries carry stamps, by which state machines converge. A session's position is a
     /// vector clock.
     Causal,
+}
+
+/// The coordinator: the member that expires leases, orders membership changes, sets the quota and compacts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Coordinator {
+    /// The leader or primary of [`Status`](crate::Status). Without one, nothing can be committed.
+    Leader,
+    /// For protocols without a leader that need a majority: the first connected member.
+    Majority,
+    /// For protocols without a leader whose members work alone: the first connected member, or, without a total order,
+    /// each member for itself.
+    Anyone,
 }

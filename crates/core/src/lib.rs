@@ -29,12 +29,12 @@ pub mod wire;
 
 pub use awaiting::Awaiting;
 pub use command::{Batch, Command, CommandId, batch_bytes, empty_batch};
-pub use described::{Described, Order};
+pub use described::{Coordinator, Described, Order};
 pub use machine::{Audience, Frozen, Machine, MemorySnapshot, SnapshotRef, SnapshotSource};
 pub use members::{Change, ChangeError, Members};
 pub use mutants::{kebab, kebab_len};
 pub use output::{Answer, Delivery, Outbound, Output, Patience, Refusal, Special, Stamped};
-pub use protocol::{Config, Input, Peer, Protocol, Recovered, Role, SnapshotPlaces, Status};
+pub use protocol::{Config, Input, Peer, Protocol, Recovered, Retention, Role, SnapshotPlaces, Status};
 pub use rng::Rng;
 pub use sequence_set::Taken;
 pub use stamp::{Stamp, Vector};

@@ -39,6 +39,12 @@ pub trait Machine {
     /// [`Audience::None`] the machine may skip all work that does not change its state.
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Self::Reply;
 
+    /// Whether this reply means that the command is unknown to this release. Another replica may have applied it, so
+    /// this one must stop.
+    fn is_unknown(_reply: &Self::Reply) -> bool {
+        false
+    }
+
     /// Announces the stamp of a delivery. Its commands, if any, follow through [`Machine::apply_stamped`].
     fn stamped(&mut self, _stamp: &Stamp) {}
 

@@ -73,6 +73,12 @@ impl Members {
         self.voters.contains(&node) || self.outgoing.contains(&node)
     }
 
+    /// Whether this node decides alone.
+    #[must_use]
+    pub fn is_only_voter(&self, node: NodeId) -> bool {
+        !self.is_joint() && self.voters.len() == 1 && self.voters.contains(&node)
+    }
+
     /// Whether this node is a member at all.
     #[must_use]
     pub fn contains(&self, node: NodeId) -> bool {

@@ -89,8 +89,25 @@ pub trait Protocol: Sized {
         true
     }
 
-    /// The protocol's state for operators and traces, never for decisions.
+    /// Keeps delivered entries in memory for peers that continue from a snapshot; `None` ends that.
+    fn retain(&mut self, _retention: Option<Retention>) {}
+
+    /// The newest configuration that is both decided and in use. [`Status::members`] may be ahead of it.
+    fn members_in_force(&self) -> Members {
+        self.status().members
+    }
+
+    /// The protocol's state. Agreement never depends on it.
     fn status(&self) -> Status;
+}
+
+/// The entries that peers need after a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// Entries after this position are needed.
+    pub after: Index,
+    /// The size of the snapshot. Beyond this many bytes of entries, another snapshot is cheaper.
+    pub bytes: usize,
 }
 
 /// Where snapshots of the state are taken.
@@ -174,7 +191,7 @@ impl<R> Default for Recovered<R> {
     }
 }
 
-/// A replica's view of itself and its peers, for operators. No decision depends on it.
+/// A replica's view of itself and its peers. Agreement never depends on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// Its present role.

@@ -77,6 +77,17 @@ pub enum WireError {
     },
 }
 
+/// What [`WireError::Invalid`] allows for a count or a depth.
+pub const WITHIN_LIMIT: &str = "no more elements than the limit";
+
+impl WireError {
+    /// Whether the input is well-formed so far, but exceeds a limit.
+    #[must_use]
+    pub fn is_over_limit(&self) -> bool {
+        matches!(self, WireError::Invalid { allowed: WITHIN_LIMIT, .. })
+    }
+}
+
 /// Appends a varint of 1 to 10 bytes.
 #[inline]
 pub fn put_u64(out: &mut impl BufMut, mut value: u64) {
@@ -172,11 +183,7 @@ impl Reader {
     pub fn count(&mut self, what: &'static str, max: u64) -> Result<usize, WireError> {
         let count = self.u64(what)?;
         if count > max {
-            return Err(WireError::Invalid {
-                what,
-                value: count,
-                allowed: "no more elements than the limit",
-            });
+            return Err(WireError::Invalid { what, value: count, allowed: WITHIN_LIMIT });
         }
         if count > self.bytes.len() as u64 {
             return Err(WireError::Short { what });

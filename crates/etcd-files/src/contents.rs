@@ -91,7 +91,11 @@ impl Contents {
                 .collect(),
             alarms: rest.alarms,
             auth: rest.auth.into(),
-            members: members.into_iter().map(member).collect(),
+            members: members
+                .into_iter()
+                .filter(|(_, attributes)| !attributes.is_tombstone())
+                .map(member)
+                .collect(),
             storage_version: STORAGE_VERSION.to_owned(),
             ..Contents::default()
         }

@@ -21,10 +21,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use synod_api::Method;
-use synod_core::{Change, NodeId, Role};
+use synod_core::{NodeId, Role};
 use synod_kv::Store;
 use synod_kv::op::Op;
 use synod_kv::watch::StreamId;
+pub use synod_node::MemberChange;
 use tokio::sync::{oneshot, watch};
 
 use crate::call::completions::PendingCall;
@@ -127,16 +128,12 @@ pub trait Backend: Send + Sync + 'static {
     /// All leases, ordered by expiry; by id where this member does not keep the leases' time.
     fn leases(&self) -> impl Future<Output = Result<Vec<i64>, Failure>> + Send;
 
-    /// Proposes a membership change and waits until this member or its leader has it in force.
-    fn change_members(
-        &self,
-        change: Change,
-        guard: Guard,
-    ) -> impl Future<Output = Result<(), Failure>> + Send;
+    /// Has the coordinator check and make a membership change, and waits until it is in force there.
+    fn change_members(&self, change: MemberChange) -> impl Future<Output = Result<(), Failure>> + Send;
 
-    /// Whether a quorum of members connected to this one remains after the change.
-    fn keeps_quorum(&self, _change: Change) -> bool {
-        true
+    /// Whether this member's disk has stopped completing writes.
+    fn is_disk_stalled(&self) -> bool {
+        false
     }
 
     /// Transfers leadership to `to` and waits until it has taken over. [`Failure::NotLeader`] on any member but the
@@ -279,13 +276,4 @@ pub struct Image {
     pub bytes: u64,
     /// The content in order, in pieces of any size; ends after an error.
     pub pieces: tokio::sync::mpsc::Receiver<std::io::Result<Bytes>>,
-}
-
-/// The condition for a membership change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Guard {
-    /// A quorum of connected members must remain.
-    Quorum,
-    /// No condition: `--strict-reconfig-check=false`.
-    None,
 }

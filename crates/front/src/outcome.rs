@@ -1,80 +1,13 @@
 //! The outcome of a command: the store's reply, or the reason for its failure.
 
-use synod_core::Refusal;
 use synod_kv::op::Reply;
+use synod_node::MEMBERS_MAX;
+pub use synod_node::{Cause, Failure};
 
 use crate::status::*;
 
 /// The outcome of a command.
 pub type Outcome = Result<Reply, Failure>;
-
-/// Why the node could not carry out a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
-    /// There is no known leader.
-    NoLeader,
-    /// Only the leader can do this.
-    NotLeader,
-    /// The leader changed before the outcome was known.
-    LeaderChanged,
-    /// Too many proposals are in flight; this one was not queued.
-    Busy,
-    /// This member is stopping, or was removed from the cluster.
-    Stopped,
-    /// No outcome in time; the command may still be applied.
-    TimedOut(Cause),
-    /// The transfer target cannot become leader.
-    BadTransferee,
-    /// The leadership transfer timed out.
-    TransferTimedOut,
-    /// The change would leave too few voters, or too few running ones.
-    NotEnoughStarted,
-    /// The change would leave no quorum of connected members.
-    Unhealthy,
-    /// The learner's log is too far behind for a promotion.
-    LearnerNotReady,
-    /// The member to promote is not a learner.
-    NoLearner,
-    /// The command exceeds the log's record size.
-    TooLarge,
-    /// The protocol does not support this; the text says what it lacks.
-    Unsupported(&'static str),
-    /// This replica did not reach the session's position in time.
-    Behind,
-    /// The session's position belongs to another protocol.
-    BadPlace(String),
-    /// Too few members gave the same answer in time; the text lists the answers.
-    NoAgreement(String),
-    /// Reading or writing the disk or a snapshot failed.
-    Io(String),
-}
-
-/// The probable reason for a proposal's or fence's timeout.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
-    /// Unknown.
-    Plain,
-    /// The leader was lost meanwhile.
-    LeaderLost,
-    /// A quorum was unreachable throughout.
-    ConnectionLost,
-    /// The command was committed, but not applied in time.
-    Applying,
-}
-
-impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Failure {
-        match refusal {
-            Refusal::NoLeader => Failure::NoLeader,
-            Refusal::NotLeader { .. } => Failure::NotLeader,
-            Refusal::LeaderChanged => Failure::LeaderChanged,
-            Refusal::Busy => Failure::Busy,
-            Refusal::Stopped => Failure::Stopped,
-            Refusal::Unsupported(what) => Failure::Unsupported(what),
-            Refusal::Invalid(_) => Failure::BadTransferee,
-        }
-    }
-}
 
 impl From<Failure> for Status {
     fn from(failure: Failure) -> Status {
@@ -97,6 +30,23 @@ impl From<Failure> for Status {
                 "etcdserver: can only promote a learner member which is in sync with leader",
             ),
             Failure::NoLearner => no_learner(),
+            Failure::NoMember => Status::new(Code::NotFound, "etcdserver: member not found"),
+            Failure::UrlTaken => {
+                Status::new(Code::FailedPrecondition, "etcdserver: Peer URLs already exists")
+            }
+            Failure::TooManyLearners => {
+                Status::new(Code::FailedPrecondition, "etcdserver: too many learner members in cluster")
+            }
+            Failure::TooManyMembers => Status::new(
+                Code::FailedPrecondition,
+                format!("synod: a cluster has at most {MEMBERS_MAX} members"),
+            ),
+            Failure::OlderMember(member) => Status::new(
+                Code::FailedPrecondition,
+                format!(
+                    "synod: member {member} is not known to support this request: it runs an older release, or has not connected yet; upgrade, start or remove it, and try again"
+                ),
+            ),
             Failure::TooLarge => request_too_large(),
             Failure::Unsupported(what) => Status::new(Code::FailedPrecondition, what),
             Failure::Behind => Status::new(

@@ -58,9 +58,12 @@ pub enum OpError {
     /// RangeStream with a filter on revisions.
     #[error("RangeStream does not support revision filters")]
     StreamFilter,
-    /// The command's payload cannot be decoded by this version.
+    /// The command exceeds a limit of the encoding, or has parts that do not belong together.
     #[error("etcdserver: malformed command")]
     Malformed,
+    /// This release cannot decode the command; a newer one may.
+    #[error("synod: the command is unknown to this release")]
+    UnknownCommand,
     /// A request that was carried out before, or is so far behind its client's later ones that it never will
     /// be.
     #[error("synod: this request was carried out before, or is void")]

@@ -32,6 +32,7 @@ mod kept;
 mod leaf;
 pub mod lease;
 pub mod lessor;
+pub mod level;
 mod live;
 mod lookahead;
 mod marks;

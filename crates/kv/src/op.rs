@@ -238,6 +238,20 @@ pub struct MemberAttributes {
     pub peer_urls: Vec<String>,
 }
 
+impl MemberAttributes {
+    /// Whether the member has run: it publishes its client URLs at its first start.
+    #[must_use]
+    pub fn has_started(&self) -> bool {
+        !self.client_urls.is_empty()
+    }
+
+    /// Whether these mark a removed member. Empty attributes do, which every release can store.
+    #[must_use]
+    pub fn is_tombstone(&self) -> bool {
+        self.peer_urls.is_empty() && self.client_urls.is_empty()
+    }
+}
+
 /// A request that goes through the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {

@@ -27,8 +27,8 @@ const MEMBER_PUBLISH: u8 = 9;
 const MEMBER_FORGET: u8 = 10;
 const SET_QUOTA: u8 = 11;
 const ONCE: u8 = 14;
-const AUTH: u8 = 15;
-const SIGNED: u8 = 16;
+pub(crate) const AUTH: u8 = 15;
+pub(crate) const SIGNED: u8 = 16;
 
 // The tags of a [`ClientRequest`].
 const OP: u8 = 0;

@@ -156,7 +156,7 @@ pub(crate) fn decode_txn(from: &mut Reader, depth: usize) -> Result<Txn, WireErr
         return Err(WireError::Invalid {
             what: "txn depth",
             value: depth as u64,
-            allowed: "at most TXN_DEPTH_MAX",
+            allowed: synod_core::wire::WITHIN_LIMIT,
         });
     }
     let mut compare = Vec::new();

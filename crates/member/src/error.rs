@@ -1,6 +1,7 @@
 //! Why a member does not start, or ends without being told to.
 
-use synod_replica::RestoreFailed;
+use synod_node::Stop;
+use synod_replica::Halt;
 
 use crate::folder::FolderError;
 
@@ -42,9 +43,9 @@ pub enum MemberError {
     /// A member cannot be created from a saved snapshot.
     #[error("{0}")]
     Founding(String),
-    /// A snapshot could not be loaded.
+    /// A snapshot could not be loaded, or a committed command is unknown.
     #[error("{0}")]
-    Restore(RestoreFailed),
+    Halted(#[from] Halt),
     /// A certificate or key cannot be used.
     #[error("{0}")]
     Tls(synod_tls::TlsError),
@@ -65,4 +66,13 @@ pub enum MemberError {
     /// A task panicked, which is a bug; the log has the details.
     #[error("the member has failed: {0}")]
     Panicked(String),
+}
+
+impl From<Stop> for MemberError {
+    fn from(stop: Stop) -> MemberError {
+        match stop {
+            Stop::Removed => MemberError::Removed,
+            Stop::Halted(halt) => halt.into(),
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! The file `member/identity`: which member of which cluster owns the data directory.
 //!
 //! It is a short text with a checksum, replaced atomically by renaming a synced copy. It contains the ids of cluster
-//! and member, the initial members, and the last known addresses, so that a restart needs no `--initial-...` flags and
+//! and member, the initial members, and the last known addresses and feature levels, so that a restart needs no `--initial-...` flags and
 //! is not misled by outdated ones.
 
 use std::collections::BTreeMap;
@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use synod_core::{Members, NodeId};
 use synod_front::values::Address;
+use synod_kv::level::Level;
 
 use crate::layout::Paths;
 
@@ -66,6 +67,8 @@ pub(crate) struct Membership {
     pub(crate) joined: bool,
     /// The last known addresses of the members; empty until the first membership change.
     pub(crate) peers: BTreeMap<NodeId, Vec<Address>>,
+    /// The feature levels that the members have announced.
+    pub(crate) levels: BTreeMap<NodeId, Level>,
     /// For a restored member that has not run yet, the number of records in its log.
     pub(crate) restored_records: Option<usize>,
     /// Where the member's files are.
@@ -116,15 +119,6 @@ impl Membership {
         let mut all = self.addresses().remove(&self.member).unwrap_or_default();
         all.extend(advertised.iter().filter(|said| !all.contains(said)).cloned().collect::<Vec<_>>());
         all
-    }
-
-    /// Saves the members' current addresses.
-    ///
-    /// # Errors
-    /// If the write may have failed.
-    pub(crate) fn save_peers(&mut self, peers: &BTreeMap<NodeId, Vec<Address>>) -> Result<(), FolderError> {
-        self.peers.clone_from(peers);
-        self.save()
     }
 
     /// Writes the file durably. The folder must be locked.
@@ -178,6 +172,9 @@ impl Membership {
             let urls: Vec<_> = urls.iter().map(Address::to_string).collect();
             text.push_str(&format!("peer {:016x} {}\n", id.0, urls.join(",")));
         }
+        for (id, level) in &self.levels {
+            text.push_str(&format!("level {:016x} {:x}\n", id.0, level.0));
+        }
         let sum = crc32c::crc32c(text.as_bytes());
         text.push_str(&format!("sum {sum:08x}\n"));
         text
@@ -226,6 +223,7 @@ fn parse(text: &str, paths: &Paths) -> Result<Membership, String> {
         began_with: 0,
         joined: false,
         peers: BTreeMap::new(),
+        levels: BTreeMap::new(),
         restored_records: None,
         paths: paths.clone(),
         first_number: 0,
@@ -257,6 +255,10 @@ fn parse(text: &str, paths: &Paths) -> Result<Membership, String> {
                 let (id, urls) = rest.split_once(' ').ok_or_else(|| format!("'{line}' is not a peer"))?;
                 found.peers.insert(NodeId(hex(id)?), parse_urls(urls)?);
             }
+            Some(("level", rest)) => {
+                let (id, level) = rest.split_once(' ').ok_or_else(|| format!("'{line}' is not a level"))?;
+                found.levels.insert(NodeId(hex(id)?), Level(hex(level)?));
+            }
             _ => return Err(format!("'{line}' is unknown")),
         }
     }
@@ -287,6 +289,7 @@ mod tests {
             began_with: 9,
             joined: false,
             peers: BTreeMap::from([(NodeId(7), parse_urls("http://h:2").expect("addresses"))]),
+            levels: BTreeMap::from([(NodeId(8), Level::CURRENT)]),
             restored_records: Some(2),
             paths: Paths::default(),
             first_number: 1,

@@ -122,6 +122,7 @@ impl Membership {
             began_with: 0,
             joined: false,
             peers: BTreeMap::new(),
+            levels: BTreeMap::new(),
             restored_records: None,
             paths: Paths::of(&settings.data_dir),
             first_number: 0,

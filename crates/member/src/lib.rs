@@ -10,7 +10,7 @@
 //! | [`contract`] | the table of each protocol's guarantees |
 //! | `member` | start and shutdown |
 //! | `layout`, `folder`, `identity`, `open` | the data directory, whose it is, and what a replica starts with |
-//! | `turn` | the event loop around the replica |
+//! | `turn`, `pacing` | the event loop around the node, which makes all decisions (`synod-node`) |
 //! | `node` | the handle of that loop for the services, and what surrounds it |
 //! | `disk` | the threads for the log and for snapshots |
 //! | `transport` | connections to peers |
@@ -29,6 +29,7 @@ mod member;
 mod mutant;
 mod node;
 mod open;
+mod pacing;
 pub mod protocol;
 pub mod recover;
 pub mod restore;

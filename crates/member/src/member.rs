@@ -18,8 +18,9 @@ use synod_front::spans::Tracer;
 use synod_front::tls::{PlainText, TlsPort};
 use synod_front::values::{Address, Place};
 use synod_kv::op::MemberAttributes;
+use synod_node::Node;
 use synod_proxy::witness::signer::WitnessSigner;
-use synod_replica::{CompactionPolicy, Limits, Replica};
+use synod_replica::{CompactionPolicy, Limits};
 use synod_wal::SnapshotFile;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{oneshot, watch};
@@ -30,14 +31,14 @@ use crate::disk::{AppliedFile, DiskThreads};
 use crate::error::MemberError;
 use crate::folder::{FolderError, Membership};
 use crate::layout::{self, LayoutLock};
-use crate::node::waiters::Waiters;
-use crate::node::world::{PeerMessages, ServerWorld, SharedMachine};
-use crate::node::{Node, chores, corruption, joining};
+use crate::node::host::{ServerHost, known_peers};
+use crate::node::machine::SharedMachine;
+use crate::node::{Handle, chores, corruption, joining};
 use crate::open::{Opened, open, options_of, recovered};
 use crate::protocol::{Job, Served};
 use crate::transport::secure::PeerSecurity;
 use crate::transport::{self, PeerListener, Transport};
-use crate::turn::{Roster, Turn, TurnState};
+use crate::turn::Turn;
 use crate::{recover, take_over};
 
 /// How long requests in flight may take after the member was told to stop.
@@ -206,14 +207,13 @@ async fn serve<P: Served>(
     });
     let contract = crate::contract::of(settings.protocol, &settings.protocol_flags);
     let identity = backend::Identity { cluster: membership.cluster, member: membership.member };
-    let node = Node::new(identity, contract, machine.store.clone(), founders.clone(), infos.collect());
+    let node = Handle::new(identity, contract, machine.store.clone(), founders.clone(), infos.collect());
     let options = options_of::<P>(settings, &membership, &founders, node.0.clock.now())?;
     if let Some(signing) = P::signing(&options) {
         let voice = WitnessSigner::new(settings.name.clone(), membership.cluster, signing);
         assert!(node.0.signer.set(Arc::new(voice)).is_ok(), "a member has one voice");
         machine.store.write().keep_answers();
     }
-    let founding = founders.clone();
     let config = Config { id: membership.member, members: founders, seed: membership.first_number, options };
     let noting = |source| FolderError::Io {
         path: membership.paths.state.clone(),
@@ -227,11 +227,15 @@ async fn serve<P: Served>(
     let checked = P::check_found(&config.options, &found.records);
     checked.map_err(|wrong| MemberError::Options(format!("{}: {wrong}", settings.data_dir.display())))?;
     let limits = limits_of(settings, config.members.voters.range(..config.id).count());
-    let replica = Replica::<P, _>::open(&config, limits, found, machine, || node.0.clock.now())
-        .map_err(MemberError::Restore)?;
-
+    let timing = &settings.timing;
+    let node_settings = synod_node::Settings {
+        request_timeout: P::patience(&settings.protocol_flags) + timing.election_timeout * 2,
+        attributes: Some(attributes(settings, &membership, port)),
+        first_number: membership.first_number,
+        limits,
+        ..synod_node::Settings::timed(timing.heartbeat, timing.election_timeout)
+    };
     let transport = start_transport(settings, &membership, &node, security.clone(), peers);
-    let peer_urls = membership.addresses().remove(&membership.member).unwrap_or_default();
     let disk = DiskThreads::start(
         &settings.name,
         [&membership.paths.state, settings.wal_dir.as_ref().unwrap_or(&membership.paths.log)],
@@ -241,29 +245,10 @@ async fn serve<P: Served>(
         node.0.disk.clone(),
     )
     .map_err(MemberError::Start)?;
-    let patience = P::patience(&settings.protocol_flags) + settings.timing.election_timeout * 2;
-    let turn = Turn {
-        replica,
-        outside: ServerWorld {
-            me: membership.member,
-            transport,
-            disk,
-            waiters: Waiters::new(patience, node.0.admission.clone()),
-            members: None,
-            at_leisure: None,
-            declined: None,
-        },
-        shared: node.0.clone(),
-        next_number: membership.first_number,
-        election_timeout: settings.timing.election_timeout,
-        warning_apply: settings.observing.slow_apply,
-        reaching: Vec::new(),
-        roster: Roster::new(membership.addresses(), founding.contains(membership.member)),
-        moving: None,
-        past: TurnState::default(),
-        folder: membership,
-    };
-    let mut turning = tokio::spawn(turn.run());
+    let known = known_peers(&membership);
+    let host = ServerHost::<P> { transport, disk, shared: node.0.clone(), membership, at_leisure: None };
+    let opened = Node::open(config, node_settings, known, found, machine, host, || node.0.clock.now())?;
+    let mut turning = tokio::spawn(Turn::new(opened, settings.observing.slow_apply).run());
     let (check, checked) = watch::channel(!settings.upkeep.corruption.at_start);
     let checking = async {
         if settings.upkeep.corruption.at_start && node.opened().await {
@@ -276,7 +261,7 @@ async fn serve<P: Served>(
         settings.observing.tracing.clone().map(Tracer::start).transpose().map_err(MemberError::Start)?;
     let tracer = tracer.map(Arc::new);
     let mut serving = serve_clients(settings, &node, &checked, tracer.clone(), clients, http, metrics);
-    let mut chores = start_chores(settings, &node, &peer_urls, port, ready);
+    let mut chores = start_chores(settings, &node, port, ready);
     chores.spawn(corruption::watch(node.clone(), settings.upkeep.corruption, security.clone()));
 
     let told = async { drop(stopped.wait_for(|stop| *stop).await) };
@@ -312,11 +297,10 @@ fn flatten(outcome: Result<Result<(), MemberError>, tokio::task::JoinError>) -> 
 fn start_transport(
     settings: &Settings,
     membership: &Membership,
-    node: &Node,
+    node: &Handle,
     security: Arc<PeerSecurity>,
     listeners: Vec<PeerListener>,
 ) -> Transport {
-    let addresses = membership.addresses();
     let identity = transport::Identity {
         me: membership.member,
         cluster: membership.cluster,
@@ -324,16 +308,27 @@ fn start_transport(
         addresses: membership.own_addresses(&settings.founding.advertised),
         security,
     };
-    let transport = Transport::start(identity, listeners, Arc::new(PeerMessages { node: node.clone() }));
-    transport.set_peers(&addresses);
-    *node.0.peers.write() = transport.numbers();
-    tracing::debug!(name = settings.name, peers = addresses.len() - 1, "dialling the peers");
-    transport
+    Transport::start(identity, listeners, Arc::new(node.clone()))
+}
+
+/// URLs as text. Clients learn the port that the system has chosen.
+fn texts(addresses: &[Address], client_port: u16) -> Vec<String> {
+    addresses.iter().map(|address| address.or_port(client_port).to_string()).collect()
+}
+
+/// The name and URLs that this member publishes.
+fn attributes(settings: &Settings, membership: &Membership, client_port: u16) -> MemberAttributes {
+    let peer_urls = membership.addresses().remove(&membership.member).unwrap_or_default();
+    MemberAttributes {
+        name: settings.name.clone(),
+        client_urls: texts(&settings.ports.advertised, client_port),
+        peer_urls: texts(&peer_urls, client_port),
+    }
 }
 
 fn serve_clients(
     settings: &Settings,
-    node: &Node,
+    node: &Handle,
     checked: &watch::Receiver<bool>,
     tracer: Option<Arc<Tracer>>,
     clients: Vec<Port>,
@@ -386,24 +381,16 @@ fn serve_clients(
 /// Starts the background tasks of the node; they end when the set is dropped.
 fn start_chores(
     settings: &Settings,
-    node: &Node,
-    peer_urls: &[Address],
+    node: &Handle,
     client_port: u16,
     ready: oneshot::Sender<()>,
 ) -> JoinSet<()> {
-    // Clients learn the port that the system has chosen.
-    let text = |address: &Address| address.or_port(client_port).to_string();
-    let texts = |addresses: &[Address]| addresses.iter().map(text).collect::<Vec<_>>();
-    let attributes = MemberAttributes {
-        name: settings.name.clone(),
-        client_urls: texts(&settings.ports.advertised),
-        peer_urls: texts(peer_urls),
-    };
     let mut chores = JoinSet::new();
-    let (publisher, addresses) = (node.clone(), texts(&settings.ports.clients).join(","));
+    let (mut published, addresses) =
+        (node.0.published.subscribe(), texts(&settings.ports.clients, client_port).join(","));
     let name = settings.name.clone();
     chores.spawn(async move {
-        if chores::publish(&publisher, attributes).await {
+        if published.wait_for(|published| *published).await.is_ok() {
             // Scripts and tests that start an etcd wait for this line.
             tracing::info!(name, "published this member to the cluster");
             tracing::info!(version = synod_front::service::ETCD_VERSION, "enabled capabilities for version");

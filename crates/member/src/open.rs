@@ -7,6 +7,7 @@ use synod_core::{Index, Members, Protocol, Recovered, Time, Wire};
 use synod_wal::{Identity, Log, LogOptions, RealDisk, Recovery, SnapshotFile};
 
 use crate::config::Settings;
+use crate::disk::AppliedFile;
 use crate::error::MemberError;
 use crate::folder::Membership;
 use crate::layout::{self, log_move};
@@ -43,7 +44,9 @@ pub(crate) fn open(
         tracing::warn!("{warning}");
     }
     let identity = Identity { cluster: membership.cluster, node: membership.member };
-    let (log, recovery) = Log::open_ahead(Arc::new(disk), identity, LogOptions::default(), ahead)?;
+    let options =
+        LogOptions { synced_before: AppliedFile::synced_before(&paths.state), ..LogOptions::default() };
+    let (log, recovery) = Log::open_ahead(Arc::new(disk), identity, options, ahead)?;
     for warning in &recovery.warnings {
         tracing::warn!("{warning}");
     }

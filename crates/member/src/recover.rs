@@ -17,7 +17,7 @@ use synod_etcd_files::image;
 use synod_front::values::Address;
 use synod_kv::op::Reply;
 use synod_kv::snapshot::FrozenStore;
-use synod_replica::{CompactionPolicy, Limits, Opening, Packet, Piece, Replica, World};
+use synod_replica::{CompactionPolicy, Io, Limits, Opening, Packet, Piece, Replica, World};
 use synod_wal::{Identity, Log, RealDisk};
 
 use crate::config::{self, Invocation, Settings};
@@ -26,7 +26,7 @@ use crate::error::MemberError;
 use crate::folder::Membership;
 use crate::layout::{Paths, log_move};
 use crate::node::joining;
-use crate::node::world::SharedMachine;
+use crate::node::machine::SharedMachine;
 use crate::open::{options_of, recovered};
 use crate::protocol::{Job, Served};
 use crate::transport::secure::PeerSecurity;
@@ -210,11 +210,10 @@ fn replay<P: Served>(
     let never = CompactionPolicy { deliveries_min: u64::MAX, ..CompactionPolicy::default() };
     let limits = Limits { compaction: never, ..Limits::default() };
     let mut now = Time(1);
-    let opened = Replica::<P, _>::open(config, limits, found, machine, || now);
-    let mut replica = opened.map_err(MemberError::Restore)?;
+    let mut replica = Replica::<P, _>::open(config, limits, found, machine, || now)?;
     let mut nowhere = Nowhere { written: Lsn::ZERO };
     for _ in 0..TURNS_MAX {
-        replica.flush(now, &mut nowhere).map_err(MemberError::Restore)?;
+        replica.flush(now, &mut nowhere)?;
         let has_more = replica.deadline() == Some(Time::ZERO);
         if !has_more && (until == Opening::Alone || replica.opening() == until) {
             break;
@@ -235,7 +234,7 @@ struct Nowhere {
     written: Lsn,
 }
 
-impl<P: Protocol, M: Machine<Reply = Reply>> World<P, M> for Nowhere {
+impl<P: Protocol, M: Machine<Reply = Reply>> Io<P, M> for Nowhere {
     fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn) {
         records.clear();
         self.written = upto;
@@ -246,12 +245,19 @@ impl<P: Protocol, M: Machine<Reply = Reply>> World<P, M> for Nowhere {
     }
 
     fn send(&mut self, _: NodeId, _: Packet<P::Message>) {}
+    fn save(&mut self, _: Index, _: M::Frozen) {}
+    fn stage(&mut self, _: Piece) {}
+}
+
+impl<P: Protocol, M: Machine<Reply = Reply>> World<P, M> for Nowhere {
+    fn io(&mut self) -> &mut impl Io<P, M> {
+        self
+    }
+
     fn reply(&mut self, _: CommandId, _: Reply) {}
     fn refuse(&mut self, _: CommandId, _: Refusal) {}
     fn readable(&mut self, _: ReadId) {}
     fn unreadable(&mut self, _: ReadId, _: Refusal) {}
     fn declined(&mut self, _: Refusal) {}
     fn members(&mut self, _: Index, _: &Members) {}
-    fn save(&mut self, _: Index, _: M::Frozen) {}
-    fn stage(&mut self, _: Piece) {}
 }

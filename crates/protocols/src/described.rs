@@ -1,6 +1,6 @@
 //! The descriptions of all protocols of this crate, for server, simulator and tests.
 
-use synod_core::{Described, Order};
+use synod_core::{Coordinator, Described, Order};
 
 use crate::backup::PrimaryBackup;
 use crate::causal::Causal;
@@ -54,10 +54,14 @@ describe! {
     "Multi-Paxos: phase 1 once, then a stable leader orders slot by slot" {}
 
     paxos::Paxos = "paxos",
-    "Basic Paxos: no leader, every member proposes; two round trips for each decision" {}
+    "Basic Paxos: no leader, every member proposes; two round trips for each decision" {
+        const COORDINATOR: Coordinator = Coordinator::Majority;
+    }
 
     pbft::Pbft = "pbft",
     "PBFT: decides although a third of the members lie; a client still trusts the member that it talks to" {
+        const CHANGES_MEMBERS: bool = false;
+
         /// All replicas beyond a quorum: f, and one more for some n that are not 3f + 1.
         fn losses_max(members: usize) -> usize {
             members.saturating_sub((members + Pbft::liars_max(members)) / 2 + 1)
@@ -75,6 +79,7 @@ describe! {
     causal::Causal = "causal",
     "causal broadcast: every member takes writes alone, and all hold the same once they have heard of everything" {
         const ORDER: Order = Order::Causal;
+        const COORDINATOR: Coordinator = Coordinator::Anyone;
 
         /// Each replica works alone.
         fn losses_max(members: usize) -> usize {
@@ -84,6 +89,9 @@ describe! {
 
     pow::Pow = "pow",
     "proof of work: nobody votes, every member mines, and the chain with the most work counts; nothing is ever certain" {
+        const COORDINATOR: Coordinator = Coordinator::Anyone;
+        const CHANGES_MEMBERS: bool = false;
+
         /// Each replica works alone.
         fn losses_max(members: usize) -> usize {
             members.saturating_sub(1)

@@ -163,18 +163,6 @@ macro_rules! leader_options {
                 }
             }
 
-            /// These options for a cluster of one: it has no other leader to wait for, so it can start sooner.
-            #[must_use]
-            pub fn for_one(self) -> Options {
-                let election_timeout = self.heartbeat * 2;
-                Options {
-                    election_timeout,
-                    election_jitter: Duration::ZERO,
-                    clock_drift_max: election_timeout / 10,
-                    ..self
-                }
-            }
-
             fn rules(&self) -> impl IntoIterator<Item = (bool, &'static str)> {
                 let (hour, election) = (Duration::from_secs(3600), self.election_timeout);
                 let common = [

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use synod_api::Method;
-use synod_core::{Change, NodeId, Role};
+use synod_core::{NodeId, Role};
 use synod_front::backend::{
-    Answer, Backend, Guard, Identity, Image, LeaseTime, MemberInfo, SharedStore, Standing, Waiter,
+    Answer, Backend, Identity, Image, LeaseTime, MemberChange, MemberInfo, SharedStore, Standing, Waiter,
 };
 use synod_front::call::session::Place;
 use synod_front::call::stream::{Handler, Inbox, Outbox};
@@ -116,7 +116,7 @@ impl Backend for ProxyBackend {
         Err(NOT_HERE)
     }
 
-    async fn change_members(&self, _: Change, _: Guard) -> Result<(), Failure> {
+    async fn change_members(&self, _: MemberChange) -> Result<(), Failure> {
         Err(NOT_HERE)
     }
 

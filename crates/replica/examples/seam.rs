@@ -17,7 +17,7 @@ use synod_core::{
 };
 use synod_protocols::multipaxos::MultiPaxos;
 use synod_protocols::raft::Raft;
-use synod_replica::{Limits, Packet, Piece, Replica, World};
+use synod_replica::{Io, Limits, Packet, Piece, Replica, World};
 
 /// A state machine that counts commands; the reply is the count.
 struct Counter(u64);
@@ -62,7 +62,7 @@ struct Perfect<P: Protocol> {
     messages: u64,
 }
 
-impl<P: Protocol> World<P, Counter> for Perfect<P> {
+impl<P: Protocol> Io<P, Counter> for Perfect<P> {
     fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn) {
         records.clear();
         self.durable = Some(upto);
@@ -75,6 +75,17 @@ impl<P: Protocol> World<P, Counter> for Perfect<P> {
         self.messages += 1;
         self.sent.push_back((self.me, to, packet));
     }
+    fn save(&mut self, at: Index, frozen: FrozenCounter) {
+        self.saved = Some(SnapshotRef::in_memory(at, frozen.into_bytes().into()));
+    }
+    fn stage(&mut self, _piece: Piece) {}
+}
+
+impl<P: Protocol> World<P, Counter> for Perfect<P> {
+    fn io(&mut self) -> &mut impl Io<P, Counter> {
+        self
+    }
+
     fn reply(&mut self, _id: CommandId, _reply: u64) {
         self.replies += 1;
     }
@@ -85,10 +96,6 @@ impl<P: Protocol> World<P, Counter> for Perfect<P> {
     fn unreadable(&mut self, _read: ReadId, _reason: Refusal) {}
     fn declined(&mut self, _reason: Refusal) {}
     fn members(&mut self, _at: Index, _members: &Members) {}
-    fn save(&mut self, at: Index, frozen: FrozenCounter) {
-        self.saved = Some(SnapshotRef::in_memory(at, frozen.into_bytes().into()));
-    }
-    fn stage(&mut self, _piece: Piece) {}
 }
 
 struct Cluster<P: Protocol> {

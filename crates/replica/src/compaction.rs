@@ -76,8 +76,8 @@ impl Growth {
         Growth { policy, since: Index::ZERO, bytes: 0, replayed: 0, single: 0, snapshot_bytes: 0 }
     }
 
-    /// Counts an applied batch.
-    pub(crate) fn applied(&mut self, batch: &Batch, is_one_write: impl Fn(&Command) -> bool) {
+    /// Counts an applied batch, and returns its size.
+    pub(crate) fn applied(&mut self, batch: &Batch, is_one_write: impl Fn(&Command) -> bool) -> usize {
         let bytes = batch_bytes(batch);
         let mut long = 0;
         for command in batch.iter().filter(|command| is_one_write(command)) {
@@ -86,6 +86,7 @@ impl Growth {
         }
         self.bytes += bytes as u64;
         self.replayed += (bytes - long + long / LONG_BYTES_PER_BYTE) as u64;
+        bytes
     }
 
     /// Resets the counters: a snapshot at `at` is being taken, or was installed.

@@ -1,10 +1,9 @@
-//! The layer between a protocol and its environment, shared by the server and the simulator.
+//! The layer between a protocol and its environment, shared by all protocols.
 //!
 //! A [`Replica`] owns one [`Protocol`](synod_core::Protocol) and one [`Machine`](synod_core::Machine). It
 //! groups commands into batches and reads behind fences, holds messages back until their records are durable,
 //! applies deliveries, takes snapshots when they are due, and sends snapshots to peers in chunks. It is
-//! sans-IO: disk, network and clients are reached through a [`World`], which the server and the simulator
-//! implement. So the simulator tests the code that runs in production.
+//! sans-IO: disk, network and clients are reached through a [`World`], which the node implements.
 //!
 //! The calls of one turn:
 //!
@@ -14,21 +13,27 @@
 //! deadline()                                                    when to call tick at the latest
 //! ```
 //!
-//! Floor 2: knows core alone.
+//! Floor 1: knows core alone.
 
 mod bases;
 mod change;
 mod compaction;
+mod halt;
 mod history;
+mod incoming;
 pub mod mutants;
 mod opening;
 mod reads;
 mod replica;
+mod retention;
 mod transfer;
+mod unsynced;
 mod world;
 
 pub use change::may_change;
 pub use compaction::CompactionPolicy;
+pub use halt::Halt;
 pub use opening::Opening;
-pub use replica::{Limits, Replica, RestoreFailed};
-pub use world::{Chunk, Packet, Piece, TransferId, World};
+pub use replica::{Limits, Replica};
+pub use transfer::TransferLimits;
+pub use world::{Chunk, Io, Packet, Piece, TransferId, World};

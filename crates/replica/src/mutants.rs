@@ -13,4 +13,10 @@ synod_core::thread_mutants! {
     ChangesUnhealthy,
     /// A checkpoint leaves out its last record: a vote, or the newest entry.
     CheckpointForgets,
+    /// A committed command that this release does not know is skipped.
+    SkipsUnknownCommands,
+    /// The entries that follow a snapshot are dropped while a peer still receives it.
+    DropsLogBehindTransfer,
+    /// A member whose disk hangs accepts everything, and queues it in memory.
+    QueuesForTheDisk,
 }

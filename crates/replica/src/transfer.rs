@@ -1,30 +1,54 @@
-//! Snapshot transfer: chunks in order, with a window of bytes in flight, resumed after loss.
+//! The sending side of a snapshot transfer: chunks in order, with a window of them in flight, resumed after loss.
 //!
-//! The receiver reports the first byte that it is missing. After a timeout the sender resumes from there; after
-//! too many timeouts it gives up and tells the protocol. The receiver takes chunks strictly in order, so that
-//! its disk writes one file from front to back.
+//! The receiver reports the first byte that it is missing. After a timeout the sender resumes from there; after too
+//! many timeouts in a row it gives up and tells the protocol. A transfer that makes progress is never given up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_core::{Index, NodeId, SnapshotRef, Time};
 
-use crate::world::{Chunk, Packet, Piece, TransferId};
+use crate::world::{Chunk, Packet, TransferId};
 
-/// How much of a snapshot one chunk carries.
-const CHUNK_BYTES: usize = 256 << 10;
-/// How many bytes may be under way to one peer.
-const WINDOW_BYTES: u64 = 1 << 20;
-/// The timeout after which a transfer without progress sends again.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The number of chunks in flight to one peer.
+pub(crate) const WINDOW_CHUNKS: u64 = 4;
 /// How often a piece of a snapshot is sent to a peer again, without any progress, before the transfer is given up.
 const RETRIES_MAX: u32 = 10;
+/// No timeout or pause is longer than this many times [`TransferLimits::patience`].
+const LONGEST_PATIENCES: u32 = 8;
+
+/// How snapshots are sent.
+#[derive(Clone, Copy, Debug)]
+pub struct TransferLimits {
+    /// How much of a snapshot one chunk carries.
+    pub chunk_bytes: usize,
+    /// The shortest time after which a transfer without progress sends again.
+    pub patience: Duration,
+}
+
+impl Default for TransferLimits {
+    fn default() -> Self {
+        TransferLimits { chunk_bytes: 256 << 10, patience: Duration::from_secs(1) }
+    }
+}
 
 /// Outgoing transfers, at most one for each peer.
 #[derive(Debug)]
 pub(crate) struct Transfers<M> {
+    limits: TransferLimits,
     outgoing: BTreeMap<NodeId, Outgoing<M>>,
+    pauses: BTreeMap<NodeId, Pause>,
     next_id: TransferId,
+}
+
+/// A time in which a peer gets no other snapshot.
+#[derive(Debug, Default)]
+struct Pause {
+    until: Time,
+    /// The number of snapshots that it has rejected in a row.
+    rejections: u32,
+    /// Whether the protocol is told of a failure at the end.
+    has_failed: bool,
 }
 
 #[derive(Debug)]
@@ -39,27 +63,51 @@ struct Outgoing<M> {
     /// The CRC-32C of everything before `summed`.
     sum: u32,
     summed: u64,
+    begun_at: Time,
+    progress_at: Time,
+    /// The timeout, which grows on a link where one chunk takes long.
+    patience: Duration,
     retry_at: Time,
     retries: u32,
 }
 
 impl<M: Clone> Transfers<M> {
     /// `first_id` keeps the transfer IDs of two incarnations apart.
-    pub(crate) fn new(first_id: TransferId) -> Self {
-        Transfers { outgoing: BTreeMap::new(), next_id: first_id }
+    pub(crate) fn new(limits: TransferLimits, first_id: TransferId) -> Self {
+        Transfers { limits, outgoing: BTreeMap::new(), pauses: BTreeMap::new(), next_id: first_id }
     }
 
-    /// Starts a transfer, unless one to this peer is in progress.
+    /// Starts a transfer, unless one to this peer is in progress or has just ended.
     pub(crate) fn start(&mut self, now: Time, to: NodeId, snapshot: SnapshotRef, message: M) {
         if self.outgoing.contains_key(&to) {
             return;
         }
-        let id = self.next_id;
+        if let Some(pause) = self.pauses.get_mut(&to).filter(|pause| now < pause.until) {
+            pause.has_failed = true;
+            return;
+        }
+        let (id, patience) = (self.next_id, self.limits.patience);
         self.next_id = self.next_id.wrapping_add(1);
-        let (held, sent, sum, summed) = (0, 0, 0, 0);
-        let retry_at = now + PATIENCE;
-        self.outgoing
-            .insert(to, Outgoing { id, snapshot, message, held, sent, sum, summed, retry_at, retries: 0 });
+        let outgoing = Outgoing {
+            id,
+            snapshot,
+            message,
+            held: 0,
+            sent: 0,
+            sum: 0,
+            summed: 0,
+            begun_at: now,
+            progress_at: now,
+            patience,
+            retry_at: now + patience,
+            retries: 0,
+        };
+        self.outgoing.insert(to, outgoing);
+    }
+
+    /// The receivers, each with the position and the size of its snapshot.
+    pub(crate) fn in_progress(&self) -> impl Iterator<Item = (NodeId, Index, u64)> {
+        self.outgoing.iter().map(|(to, outgoing)| (*to, outgoing.snapshot.at, outgoing.snapshot.bytes))
     }
 
     /// The peer has everything before `upto`.
@@ -71,42 +119,63 @@ impl<M: Clone> Transfers<M> {
             return;
         }
         if upto > outgoing.held {
-            outgoing.retries = 0;
-            outgoing.retry_at = now + PATIENCE;
+            let (shortest, took) = (self.limits.patience, now.since(outgoing.progress_at));
+            outgoing.patience = (took * 2).clamp(shortest, shortest * LONGEST_PATIENCES);
+            (outgoing.retries, outgoing.progress_at) = (0, now);
+            outgoing.retry_at = now + outgoing.patience;
         }
         // A restarted receiver has less than it reported before: go back to its offset.
         outgoing.held = upto;
         outgoing.sent = outgoing.sent.max(upto);
-        if upto < outgoing.sent.saturating_sub(WINDOW_BYTES) {
+        if upto < outgoing.sent.saturating_sub(WINDOW_CHUNKS * self.limits.chunk_bytes as u64) {
             outgoing.sent = upto;
         }
     }
 
-    /// Ends a transfer that the peer has completed or rejected. Returns whether there was one.
-    pub(crate) fn end(&mut self, from: NodeId, transfer: TransferId) -> bool {
-        let known = self.outgoing.get(&from).is_some_and(|outgoing| outgoing.id == transfer);
-        if known {
-            self.outgoing.remove(&from);
+    /// The peer has the whole snapshot. Loading it takes a while, in which the protocol may ask to send it again.
+    pub(crate) fn on_arrived(&mut self, now: Time, from: NodeId, transfer: TransferId) {
+        let Some(ended) = self.end(from, transfer) else { return };
+        let loading = now.since(ended.begun_at).min(self.limits.patience * (LONGEST_PATIENCES / 2));
+        self.pauses.insert(from, Pause { until: now + loading, ..Pause::default() });
+    }
+
+    /// The peer cannot take the snapshot, probably for lack of disk space. The protocol, which would send it again at
+    /// once, is told after a pause that doubles each time.
+    pub(crate) fn on_rejected(&mut self, now: Time, from: NodeId, transfer: TransferId) {
+        if self.end(from, transfer).is_some() {
+            let pause = self.pauses.entry(from).or_default();
+            let patiences = 2u32.saturating_pow(pause.rejections).min(LONGEST_PATIENCES);
+            let rejections = pause.rejections.saturating_add(1);
+            *pause = Pause { until: now + self.limits.patience * patiences, rejections, has_failed: true };
         }
-        known
+    }
+
+    fn end(&mut self, from: NodeId, transfer: TransferId) -> Option<Outgoing<M>> {
+        self.outgoing.get(&from).filter(|outgoing| outgoing.id == transfer)?;
+        self.outgoing.remove(&from)
     }
 
     /// Sends what the windows allow, and returns the peers whose transfers failed.
     pub(crate) fn pump(&mut self, now: Time, mut send: impl FnMut(NodeId, Packet<M>)) -> Vec<NodeId> {
-        let mut given_up = Vec::new();
-        for (to, outgoing) in &mut self.outgoing {
-            if outgoing.pump(now, *to, &mut send).is_err() {
-                given_up.push(*to);
+        let (mut failed, chunk_bytes) = (Vec::new(), self.limits.chunk_bytes);
+        self.outgoing.retain(|to, outgoing| {
+            let goes_on = outgoing.pump(now, *to, chunk_bytes, &mut send).is_ok();
+            failed.extend((!goes_on).then_some(*to));
+            goes_on
+        });
+        self.pauses.retain(|to, pause| {
+            let is_over = pause.until <= now;
+            if is_over && std::mem::take(&mut pause.has_failed) && !self.outgoing.contains_key(to) {
+                failed.push(*to);
             }
-        }
-        for to in &given_up {
-            self.outgoing.remove(to);
-        }
-        given_up
+            !is_over || pause.rejections > 0
+        });
+        failed
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.outgoing.values().map(|outgoing| outgoing.retry_at).min()
+        let reports = self.pauses.values().filter(|pause| pause.has_failed).map(|pause| pause.until);
+        self.outgoing.values().map(|outgoing| outgoing.retry_at).chain(reports).min()
     }
 }
 
@@ -118,26 +187,30 @@ impl<M: Clone> Outgoing<M> {
         &mut self,
         now: Time,
         to: NodeId,
+        chunk_bytes: usize,
         send: &mut impl FnMut(NodeId, Packet<M>),
     ) -> Result<(), GivenUp> {
+        let chunk = chunk_bytes as u64;
         if now >= self.retry_at {
             self.retries += 1;
             if self.retries > RETRIES_MAX {
                 return Err(GivenUp);
             }
-            self.retry_at = now + PATIENCE;
+            self.retry_at = now + self.patience;
             self.sent = self.held;
             if self.sent == self.snapshot.bytes && self.sent > 0 {
                 // The receiver has everything, but its `Arrived` was lost: sending the last chunk again makes
                 // it repeat that.
-                self.sent = (self.snapshot.bytes - 1) / CHUNK_BYTES as u64 * CHUNK_BYTES as u64;
+                self.sent = (self.snapshot.bytes - 1) / chunk * chunk;
             }
         }
+        // The link may only be slow, so a retry adds as little as possible to its queue.
+        let window = if self.retries > 0 { chunk } else { WINDOW_CHUNKS * chunk };
         let first = self.sent == 0 && self.held == 0;
-        while self.sent < self.snapshot.bytes && self.sent < self.held + WINDOW_BYTES
+        while self.sent < self.snapshot.bytes && self.sent < self.held + window
             || first && self.snapshot.bytes == 0 && self.summed == 0
         {
-            let data = self.snapshot.read(self.sent, CHUNK_BYTES).map_err(|_| GivenUp)?;
+            let data = self.snapshot.read(self.sent, chunk_bytes).map_err(|_| GivenUp)?;
             let after = self.sent + data.len() as u64;
             if self.summed == self.sent {
                 self.sum = crc32c::crc32c_append(self.sum, &data);
@@ -155,91 +228,63 @@ impl<M: Clone> Outgoing<M> {
     }
 }
 
-/// The incoming transfer; there is at most one.
-#[derive(Debug)]
-pub(crate) struct Incoming<M> {
-    current: Option<Arriving<M>>,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-#[derive(Debug)]
-struct Arriving<M> {
-    from: NodeId,
-    transfer: TransferId,
-    at: Index,
-    total: u64,
-    /// Everything before this offset was passed to the disk.
-    given: u64,
-    heard_at: Time,
-    message: Option<M>,
-}
+    const PEER: NodeId = NodeId(2);
 
-/// How to handle a chunk.
-pub(crate) enum ChunkAction {
-    /// Write this piece.
-    Stage(Piece),
-    /// Report the offset to the sender: the chunk was not the next one.
-    Tell { upto: u64 },
-    /// Do nothing: another transfer is in progress, or the chunk is malformed.
-    Ignored,
-}
-
-impl<M> Incoming<M> {
-    pub(crate) fn new() -> Self {
-        Incoming { current: None }
+    fn at(seconds: u64) -> Time {
+        Time::ZERO + Duration::from_secs(seconds)
     }
 
-    /// The position of the incoming snapshot.
-    pub(crate) fn position(&self) -> Option<Index> {
-        self.current.as_ref().map(|current| current.at)
+    fn start(transfers: &mut Transfers<()>, now: Time) {
+        transfers.start(now, PEER, SnapshotRef::in_memory(Index(9), vec![0; 100].into()), ());
     }
 
-    /// Processes a chunk. A new transfer may replace one that has made no progress for long.
-    pub(crate) fn on_chunk(&mut self, now: Time, from: NodeId, chunk: Chunk<M>) -> ChunkAction {
-        let fits = chunk.offset.checked_add(chunk.data.len() as u64);
-        let fits =
-            fits.filter(|after| *after <= chunk.total && (*after == chunk.total) == chunk.end.is_some());
-        let Some(after) = fits else { return ChunkAction::Ignored };
-        let is_current = |current: &Arriving<M>| current.from == from && current.transfer == chunk.transfer;
-        let stale =
-            |current: &Arriving<M>| current.heard_at + PATIENCE * RETRIES_MAX < now || current.from == from;
-        match &mut self.current {
-            Some(current) if is_current(current) => current.heard_at = now,
-            Some(current) if !stale(current) => return ChunkAction::Ignored,
-            _ => {
-                let (transfer, at, total) = (chunk.transfer, chunk.at, chunk.total);
-                self.current =
-                    Some(Arriving { from, transfer, at, total, given: 0, heard_at: now, message: None });
+    /// The IDs and offsets of the chunks that are sent, and whether a failure is reported.
+    fn pump(transfers: &mut Transfers<()>, now: Time) -> (Vec<(TransferId, u64)>, bool) {
+        let mut sent = Vec::new();
+        let failed = transfers.pump(now, |_, packet| match packet {
+            Packet::Chunk(chunk) => sent.push((chunk.transfer, chunk.offset)),
+            other => panic!("{other:?}"),
+        });
+        (sent, failed == [PEER])
+    }
+
+    fn transfers() -> Transfers<()> {
+        Transfers::new(TransferLimits { chunk_bytes: 1, patience: Duration::from_secs(1) }, 0)
+    }
+
+    /// A peer without disk space gets the next snapshot after 1, 2, 4, 8 and 8 seconds, however often it is asked for.
+    #[test]
+    fn rejections_cause_growing_pauses() {
+        let (mut transfers, mut starts) = (transfers(), Vec::new());
+        for second in 0..24 {
+            pump(&mut transfers, at(second));
+            start(&mut transfers, at(second));
+            if let Some((transfer, _)) = pump(&mut transfers, at(second)).0.first() {
+                starts.push(second);
+                transfers.on_rejected(at(second), PEER, *transfer);
             }
         }
-        let Some(current) = &mut self.current else { return ChunkAction::Ignored };
-        if chunk.at != current.at || chunk.total != current.total {
-            return ChunkAction::Ignored;
+        assert_eq!(starts, [0, 1, 3, 7, 15, 23]);
+        assert_eq!((pump(&mut transfers, at(30)).1, pump(&mut transfers, at(31)).1), (false, true));
+    }
+
+    /// On a link where a chunk takes three seconds, the transfer completes, and few chunks are sent twice.
+    #[test]
+    fn a_slow_transfer_is_not_given_up() {
+        let (mut transfers, mut sent) = (transfers(), 0);
+        start(&mut transfers, at(0));
+        for second in 0..300 {
+            if second % 3 == 0 {
+                transfers.on_held(at(second), PEER, 0, second / 3);
+            }
+            let (chunks, failed) = pump(&mut transfers, at(second));
+            assert!(!failed, "after {second} s");
+            sent += chunks.len();
         }
-        if chunk.offset != current.given || current.message.is_some() {
-            return ChunkAction::Tell { upto: current.given };
-        }
-        current.given = after;
-        let sum = chunk.end.as_ref().map(|(sum, _)| *sum);
-        current.message = chunk.end.map(|(_, message)| message);
-        let (transfer, at, total, offset, data) =
-            (chunk.transfer, chunk.at, chunk.total, chunk.offset, chunk.data);
-        ChunkAction::Stage(Piece { from, transfer, at, total, offset, data, sum })
-    }
-
-    /// The whole snapshot is on disk: returns the message that came with it.
-    pub(crate) fn finish(&mut self, from: NodeId, transfer: TransferId) -> Option<M> {
-        let current = self.current.take_if(|current| current.from == from && current.transfer == transfer)?;
-        current.message
-    }
-
-    /// Aborts the incoming snapshot if it is at position `at`, and returns its sender and transfer ID.
-    pub(crate) fn abandon_at(&mut self, at: Index) -> Option<(NodeId, TransferId)> {
-        let current = self.current.take_if(|current| current.at == at)?;
-        Some((current.from, current.transfer))
-    }
-
-    /// Aborts a transfer that the disk cannot take.
-    pub(crate) fn abandon(&mut self, from: NodeId, transfer: TransferId) {
-        self.current.take_if(|current| current.from == from && current.transfer == transfer);
+        assert!((100..110).contains(&sent), "{sent}");
     }
 }

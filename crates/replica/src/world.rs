@@ -6,58 +6,10 @@ use synod_core::{
     CommandId, Index, Lsn, Machine, Members, NodeId, Protocol, ReadId, Refusal, SnapshotRef, Wire, WireError,
 };
 
-/// The environment of a replica: disk, network and clients. Implemented by the server and the simulator.
-///
-/// No call blocks or fails. Slow operations report back to the replica later, and an unrecoverable failure (a
-/// failed write or sync) ends the replica.
+/// The environment of a replica: its clients, and its disk and network.
 pub trait World<P: Protocol, M: Machine> {
-    /// Appends records to the log, in order, and drains `records`. Once all up to `upto` are durable, it calls
-    /// [`Replica::durable`](crate::Replica::durable).
-    fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn);
-
-    /// Starts the log anew: `records`, above `snapshot`, replace everything persisted so far. Once they are
-    /// durable, so is everything up to `upto`, and older segments and snapshots may be deleted. Then it calls
-    /// [`Replica::checkpointed`](crate::Replica::checkpointed), in the order in which the log got checkpoints
-    /// and records.
-    fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<P::Record>, upto: Lsn);
-
-    /// Begins a checkpoint at the moment a snapshot is taken: records persisted from now on are kept when
-    /// [`World::finish_checkpoint`] replaces the older ones. Returns false if this world only replaces the log
-    /// as a whole.
-    fn begin_checkpoint(&mut self) -> bool {
-        false
-    }
-
-    /// Finishes a checkpoint, once its snapshot is saved. `records`, above the snapshot, replace everything
-    /// that was persisted before the checkpoint began; once they are durable it calls
-    /// [`Replica::checkpointed`](crate::Replica::checkpointed). Only after [`World::begin_checkpoint`] has
-    /// returned true, and with no other checkpoint since.
-    fn finish_checkpoint(&mut self, _snapshot: &SnapshotRef, _records: Vec<P::Record>) {
-        unreachable!("this world has begun none");
-    }
-
-    /// Sends a packet. The transport may lose, duplicate or delay it.
-    fn send(&mut self, to: NodeId, packet: Packet<P::Message>);
-
-    /// As [`World::send`], for a packet that may wait until another one goes to the same peer, or until this
-    /// replica is idle.
-    fn send_at_leisure(&mut self, to: NodeId, packet: Packet<P::Message>) {
-        self.send(to, packet);
-    }
-
-    /// As [`World::send`], once everything persisted so far is durable. A world that cannot order messages
-    /// behind its disk returns the message, and the replica sends it after
-    /// [`Replica::durable`](crate::Replica::durable).
-    ///
-    /// # Errors
-    /// The message.
-    fn send_when_durable(&mut self, _to: NodeId, message: P::Message) -> Result<(), P::Message> {
-        Err(message)
-    }
-
-    /// Everything that this flush persists and sends has been passed on. The rest of the flush, which applies
-    /// commands, may take longer.
-    fn dispatch(&mut self) {}
+    /// The disk and the network.
+    fn io(&mut self) -> &mut impl Io<P, M>;
 
     /// A command from a client of this replica was applied.
     fn reply(&mut self, id: CommandId, reply: M::Reply);
@@ -78,6 +30,63 @@ pub trait World<P: Protocol, M: Machine> {
     /// The last reconfiguration or transfer of leadership was refused before it began.
     fn declined(&mut self, reason: Refusal);
 
+    /// The configuration `members` was decided at `at`.
+    fn members(&mut self, at: Index, members: &Members);
+}
+
+/// The disk and the network of a replica. Implemented by the server and the simulator.
+///
+/// No call blocks or fails. Slow operations report back to the replica later, and an unrecoverable failure (a
+/// failed write or sync) ends the replica.
+pub trait Io<P: Protocol, M: Machine> {
+    /// Appends records to the log, in order, and drains `records`. Once all up to `upto` are durable, it calls
+    /// [`Replica::durable`](crate::Replica::durable).
+    fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn);
+
+    /// Starts the log anew: `records`, above `snapshot`, replace everything persisted so far. Once they are
+    /// durable, so is everything up to `upto`, and older segments and snapshots may be deleted. Then it calls
+    /// [`Replica::checkpointed`](crate::Replica::checkpointed), in the order in which the log got checkpoints
+    /// and records.
+    fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<P::Record>, upto: Lsn);
+
+    /// Begins a checkpoint at the moment a snapshot is taken: records persisted from now on are kept when
+    /// [`Io::finish_checkpoint`] replaces the older ones. Returns false if this world only replaces the log
+    /// as a whole.
+    fn begin_checkpoint(&mut self) -> bool {
+        false
+    }
+
+    /// Finishes a checkpoint, once its snapshot is saved. `records`, above the snapshot, replace everything
+    /// that was persisted before the checkpoint began; once they are durable it calls
+    /// [`Replica::checkpointed`](crate::Replica::checkpointed). Only after [`Io::begin_checkpoint`] has
+    /// returned true, and with no other checkpoint since.
+    fn finish_checkpoint(&mut self, _snapshot: &SnapshotRef, _records: Vec<P::Record>) {
+        unreachable!("this world has begun none");
+    }
+
+    /// Sends a packet. The transport may lose, duplicate or delay it.
+    fn send(&mut self, to: NodeId, packet: Packet<P::Message>);
+
+    /// As [`Io::send`], for a packet that may wait until another one goes to the same peer, or until this
+    /// replica is idle.
+    fn send_at_leisure(&mut self, to: NodeId, packet: Packet<P::Message>) {
+        self.send(to, packet);
+    }
+
+    /// As [`Io::send`], once everything persisted so far is durable. A world that cannot order messages
+    /// behind its disk returns the message, and the replica sends it after
+    /// [`Replica::durable`](crate::Replica::durable).
+    ///
+    /// # Errors
+    /// The message.
+    fn send_when_durable(&mut self, _to: NodeId, message: P::Message) -> Result<(), P::Message> {
+        Err(message)
+    }
+
+    /// Everything that this flush persists and sends has been passed on. The rest of the flush, which applies
+    /// commands, may take longer.
+    fn dispatch(&mut self) {}
+
     /// The machine has applied everything up to `at`, which depends on no record after `written`. Once that
     /// record is durable, the position should be stored: [`Recovered::applied`](synod_core::Recovered::applied)
     /// returns it after a restart.
@@ -85,9 +94,6 @@ pub trait World<P: Protocol, M: Machine> {
 
     /// A message from the protocol for the operator's log.
     fn note(&mut self, _text: String) {}
-
-    /// The configuration `members` was decided at `at`.
-    fn members(&mut self, at: Index, members: &Members);
 
     /// Writes a snapshot in the background, then calls [`Replica::saved`](crate::Replica::saved) or
     /// [`Replica::save_failed`](crate::Replica::save_failed).

@@ -9,7 +9,7 @@ use synod_core::{
     Recovered, Refusal, SnapshotRef, Time, Vector,
 };
 use synod_protocols::causal::{Causal, Membership, Message, Options, Record};
-use synod_replica::{Chunk, CompactionPolicy, Limits, Packet, Piece, Replica, World};
+use synod_replica::{Chunk, CompactionPolicy, Io, Limits, Packet, Piece, Replica, World};
 
 /// A state machine without state: only the positions of snapshots matter here.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ struct Asked {
     rejected: Vec<u64>,
 }
 
-impl World<Causal, Nothing> for Asked {
+impl Io<Causal, Nothing> for Asked {
     fn persist(&mut self, records: &mut Vec<Record>, upto: Lsn) {
         records.clear();
         self.persisted = Some(upto);
@@ -59,6 +59,19 @@ impl World<Causal, Nothing> for Asked {
             self.rejected.push(transfer);
         }
     }
+    fn save(&mut self, at: Index, _frozen: Nothing) {
+        self.save = Some(at);
+    }
+    fn stage(&mut self, piece: Piece) {
+        self.staged.push(piece);
+    }
+}
+
+impl World<Causal, Nothing> for Asked {
+    fn io(&mut self) -> &mut impl Io<Causal, Nothing> {
+        self
+    }
+
     fn reply(&mut self, _id: CommandId, _reply: ()) {}
     fn refuse(&mut self, id: CommandId, reason: Refusal) {
         unreachable!("{id:?} refused: {reason:?}");
@@ -67,12 +80,6 @@ impl World<Causal, Nothing> for Asked {
     fn unreadable(&mut self, _read: ReadId, _reason: Refusal) {}
     fn declined(&mut self, _reason: Refusal) {}
     fn members(&mut self, _at: Index, _members: &Members) {}
-    fn save(&mut self, at: Index, _frozen: Nothing) {
-        self.save = Some(at);
-    }
-    fn stage(&mut self, piece: Piece) {
-        self.staged.push(piece);
-    }
 }
 
 const NOW: Time = Time(1_000_000);

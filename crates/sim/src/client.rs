@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use synod_core::{CommandId, NodeId, ReadId, Rng, Time, Vector};
+use synod_core::{NodeId, Rng, Time, Vector};
 
 use crate::machine::{Answer, Ask, Said};
 
@@ -39,15 +39,6 @@ pub enum Ended {
     Unknown,
 }
 
-/// What a client waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Waiting {
-    /// A command's reply.
-    Command(CommandId),
-    /// A read's fence.
-    Read(NodeId, ReadId),
-}
-
 /// One client.
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -56,8 +47,8 @@ pub struct Client {
     process: u32,
     /// The number of its operation: late replies and timeouts of earlier ones are ignored.
     pub turn: u64,
-    /// Its operation in flight: its place in the records, and what it waits for.
-    pub open: Option<(usize, Waiting)>,
+    /// Its operation in flight: its place in the records.
+    pub open: Option<usize>,
     last_seen: Option<(u64, u64)>,
     lease: i64,
     /// Its session token, where there is no total order: the vector clock of everything that it has seen.
@@ -283,25 +274,26 @@ impl Clients {
     }
 
     /// Records the start of an operation.
-    pub fn begin(&mut self, client: usize, now: Time, node: NodeId, ask: Ask, waiting: Waiting) -> u64 {
+    pub fn begin(&mut self, client: usize, now: Time, node: NodeId, ask: Ask) -> u64 {
         let (record, floor) = (self.records.len(), self.newest);
         let chosen = &mut self.clients[client];
         chosen.turn += 1;
-        chosen.open = Some((record, waiting));
+        chosen.open = Some(record);
         let (process, turn, ended) = (chosen.process, chosen.turn, Ended::Unknown);
         self.records.push(Record { process, node, ask, ended, invoked: now, completed: now, floor });
         turn
     }
 
-    /// The client that waits for this, if it still does.
+    /// The request of a client, if it still waits for the operation with this number.
     #[must_use]
-    pub fn waiting(&self, waiting: Waiting) -> Option<usize> {
-        self.clients.iter().position(|client| client.open.is_some_and(|(_, open)| open == waiting))
+    pub fn waiting(&self, client: usize, turn: u64) -> Option<Ask> {
+        let chosen = &self.clients[client];
+        chosen.open.filter(|_| chosen.turn == turn).map(|place| self.records[place].ask)
     }
 
     /// Records the end of an operation, and returns it.
     pub fn end(&mut self, client: usize, now: Time, ended: Ended) -> Option<Record> {
-        let (place, _) = self.clients[client].open.take()?;
+        let place = self.clients[client].open.take()?;
         let record = &mut self.records[place];
         record.ended = ended;
         record.completed = now;

@@ -88,6 +88,11 @@ pub trait Family: Sized + 'static {
     /// The longest election timeout. Recovery times are measured in it.
     fn election_timeout(options: &<Self::Protocol as Protocol>::Options) -> Duration;
 
+    /// The heartbeat interval and the shortest election timeout, for a protocol that elects by them.
+    fn timing(_options: &<Self::Protocol as Protocol>::Options) -> Option<(Duration, Duration)> {
+        None
+    }
+
     /// The longest time in which a healthy core replies. Clients use it as a timeout, and liveness is measured
     /// in it.
     fn answer_within(options: &<Self::Protocol as Protocol>::Options) -> Duration {

@@ -66,6 +66,11 @@ kinds! {
     Transfer "transfer" "Leadership is handed over.",
     Snapshots "snapshots" "Snapshots are taken every few entries, and race against everything else.",
     Byzantine "byzantine" "Replicas lie, as many as the protocol claims to tolerate.",
+    Reset "reset" "The connections of a member are reset, and need a new handshake.",
+    Bandwidth "bandwidth" "Links are narrow: a snapshot takes several election timeouts.",
+    Growth "growth" "The cluster is founded by one member, and grown by learners.",
+    OlderRelease "older-release" "Some members run an older release, and are upgraded or rolled back.",
+    ZeroedEnd "zeroed-end" "The end of a log reads as zeros, long after it was synced.",
 }
 
 /// A set of kinds.
@@ -278,6 +283,14 @@ pub enum Fault {
     Members { draw: u64 },
     /// A transfer of leadership.
     Transfer { draw: u64 },
+    /// All connections from and to a member close.
+    Reset { target: Target },
+    /// The next step of a cluster that grows to `voters`.
+    Grow { voters: usize, draw: u64 },
+    /// A member restarts with the current release; if it has that and `may_roll_back`, with an older one.
+    Upgrade { target: Target, may_roll_back: bool, down: Duration },
+    /// A client sends a command that the older release does not know.
+    NewCommand { draw: u64 },
 }
 
 /// A trap as part of a plan.

@@ -20,9 +20,10 @@
 //! | [`trace`], [`diagram`] | recorded runs, as text and as pictures |
 //! | [`play`] | scripts as the pictures of a playground |
 //!
-//! The crate is generic over protocols and imports none of them. Floor 3: sees core, replica, log, store and
+//! The crate is generic over protocols and imports none of them. Floor 3: sees core, node, replica, log, store and
 //! checker.
 
+mod ask;
 pub mod byzantine;
 pub mod client;
 pub mod diagram;
@@ -40,6 +41,7 @@ mod packet;
 pub mod partition;
 pub mod play;
 pub mod report;
+mod schedule;
 pub mod script;
 pub mod seed;
 pub mod shrink;

@@ -1,4 +1,4 @@
-//! Mutants of the layers below a protocol: log, replica, store. The option `mutant=NAME` activates one, as with
+//! Mutants of the layers below a protocol: log, replica, node, store. The option `mutant=NAME` activates one, as with
 //! a protocol's own; they exist only with the cargo feature `mutants`.
 
 /// All mutants: layer, name and description; none in an ordinary build.
@@ -8,6 +8,7 @@ pub fn all() -> Vec<(&'static str, &'static str, &'static str)> {
     if cfg!(feature = "mutants") {
         all.extend(synod_wal::mutants::Mutant::ALL.iter().map(|it| ("log", it.name(), it.story())));
         all.extend(synod_replica::mutants::Mutant::ALL.iter().map(|it| ("replica", it.name(), it.story())));
+        all.extend(synod_node::mutants::Mutant::ALL.iter().map(|it| ("node", it.name(), it.story())));
         all.extend(synod_kv::mutants::Mutant::ALL.iter().map(|it| ("store", it.name(), it.story())));
     }
     all
@@ -33,7 +34,7 @@ impl Activated {
                     $place::mutants::Mutant::activate(known.into_iter().find(|it| Some(it.name()) == name));
                 )* };
             }
-            activate!(synod_wal synod_replica synod_kv);
+            activate!(synod_wal synod_replica synod_node synod_kv);
         }
         Activated
     }

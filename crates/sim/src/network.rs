@@ -109,8 +109,28 @@ struct Link {
     /// The number of cuts; the link works only without any.
     cuts: u16,
     clogged_until: Time,
+    /// The connections for messages and for snapshot chunks.
+    lanes: [Lane; 2],
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Lane {
+    /// When the packets sent so far have left.
+    free_at: Time,
     last_arrival: Time,
 }
+
+/// What a packet needs of its link.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Load {
+    /// Whether it is a snapshot chunk, which has a connection of its own.
+    pub is_bulk: bool,
+    /// The time that it takes to leave; zero on a link without a limit.
+    pub takes: Duration,
+}
+
+/// A packet that would wait this many times as long as it takes to leave is dropped: queues are bounded.
+const QUEUED_PACKETS: u32 = 256;
 
 impl Network {
     /// A network with fates drawn from `rng`.
@@ -164,17 +184,26 @@ impl Network {
     }
 
     /// Draws the fate of a packet that is sent now.
-    pub fn fate(&mut self, now: Time, from: NodeId, to: NodeId) -> Fate {
+    pub fn fate(&mut self, now: Time, from: NodeId, to: NodeId, load: Load) -> Fate {
         let rates = self.rates;
         if self.link(from, to).cuts > 0 || rates.loss > 0.0 && self.rng.chance(rates.loss) {
             return Fate::Lost;
         }
-        let mut at = now + rates.delay(&mut self.rng);
+        let delay = rates.delay(&mut self.rng);
         let link = self.link(from, to);
-        at = at.max(link.clogged_until);
+        let lane = &mut link.lanes[usize::from(load.is_bulk)];
+        let mut leaves = now;
+        if !load.takes.is_zero() {
+            if lane.free_at > now + load.takes * QUEUED_PACKETS {
+                return Fate::Lost;
+            }
+            lane.free_at = lane.free_at.max(now) + load.takes;
+            leaves = lane.free_at;
+        }
+        let mut at = (leaves + delay).max(link.clogged_until);
         if rates.order == LinkOrder::Kept {
-            at = at.max(Time(link.last_arrival.0 + 1));
-            link.last_arrival = at;
+            at = at.max(Time(lane.last_arrival.0 + 1));
+            lane.last_arrival = at;
         }
         let again = (rates.duplication > 0.0 && self.rng.chance(rates.duplication))
             .then(|| at + rates.delay(&mut self.rng));

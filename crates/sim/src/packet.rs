@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use synod_node::Envelope;
 use synod_replica::Packet;
 
 /// One line for a packet, without the bytes of snapshots.
@@ -27,4 +28,13 @@ pub(crate) fn show_packet<M: Debug>(packet: &Packet<M>) -> String {
 /// The first word of a message or record in words: its kind.
 pub(crate) fn kind_of(shown: &str) -> &str {
     shown.split([' ', '{', '(']).next().unwrap_or_default()
+}
+
+/// One line for a message between members.
+pub(crate) fn show_envelope<M: Debug>(envelope: &Envelope<M>) -> String {
+    match envelope {
+        Envelope::Packet(packet) => show_packet(packet),
+        Envelope::Request(_, request) => format!("Request {{ {request:?} }}"),
+        Envelope::Reply(_, reply) => format!("Response {{ {reply:?} }}"),
+    }
 }

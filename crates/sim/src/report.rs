@@ -46,6 +46,9 @@ pub struct Report {
     pub worst_recovery_elections: f64,
     /// The sum of all recoveries, in election timeouts.
     pub recovery_elections: f64,
+    /// The sum of the seeds' shares of time with progress: see [`Outcome::progress`].
+    #[serde(default)]
+    pub progress_shares: f64,
 }
 
 /// One seed.
@@ -175,12 +178,16 @@ impl Report {
     pub fn add(&mut self, seed: u64, outcome: &Outcome, failure: Option<Failure>) {
         self.seeds.push(Seed { seed, hash: format!("{:016x}", outcome.hash) });
         self.simulated_seconds += outcome.simulated.as_secs_f64();
+        self.progress_shares += outcome.progress;
         let counts = &outcome.counts;
         for (name, more) in [
             ("events", counts.events),
             ("packets", counts.packets),
             ("frames refused", counts.frames_refused),
             ("starts", counts.starts),
+            ("handshakes", counts.handshakes),
+            ("membership requests granted", counts.changes_granted),
+            ("removed members stopped", counts.departed),
             ("torn batches dropped", counts.torn),
             ("stops with a named error", counts.stopped),
             ("snapshots saved", counts.saved),
@@ -252,6 +259,7 @@ impl Report {
             sum.seeds.extend(other.seeds);
             sum.failures.extend(other.failures);
             sum.simulated_seconds += other.simulated_seconds;
+            sum.progress_shares += other.progress_shares;
             sum.recovery_elections += other.recovery_elections;
             sum.worst_recovery_elections = sum.worst_recovery_elections.max(other.worst_recovery_elections);
             for (name, more) in other.counts {
@@ -285,6 +293,8 @@ impl Report {
         row("seeds", self.seeds.len().to_string());
         row("failures", self.failures.len().to_string());
         row("simulated seconds", format!("{:.0}", self.simulated_seconds));
+        let progress = 100.0 * self.progress_shares / self.seeds.len().max(1) as f64;
+        row("time with progress under faults", format!("{progress:.0} %"));
         for (name, count) in &self.counts {
             row(name, count.to_string());
         }

@@ -62,6 +62,7 @@ pub fn run_observed<F: Family>(
             counts: Counts::default(),
             coverage: Coverage::default(),
             recovery: Recovery::NotTried,
+            progress: 0.0,
             operations: 0,
             answered: 0,
             decided: 0,

@@ -6,15 +6,14 @@
 
 use std::time::Duration;
 
-use synod_core::{Described as _, NodeId, Rng, Time};
+use synod_core::{Described as _, NodeId, Order, Rng, Time};
 
 use crate::client::Workload;
-use crate::disk::{Call, Damage, Effect, Loss, Trap};
-use crate::family::{Clocks, Family};
-use crate::faults::{Cue, Fault, FaultKind, FaultSet, Packets, Planned, Side, Target, Until};
+use crate::family::{Clocks, Family, Finality};
+use crate::faults::{Cue, FaultKind, FaultSet, Planned};
 use crate::mutants;
 use crate::network::{LinkOrder, Rates};
-use crate::partition::Shape;
+use crate::schedule::{fault, schedule};
 
 /// The options of a run.
 #[derive(Clone, Debug)]
@@ -98,10 +97,35 @@ pub struct Plan<O> {
     pub victims: Vec<NodeId>,
     /// The Byzantine replicas.
     pub liars: Vec<NodeId>,
+    /// The founders that start with an older release.
+    pub older: Vec<NodeId>,
+    /// How membership changes are made.
+    pub changes: Changes,
+    /// Whether members hold requests until there is a leader, as the server does, or refuse them at once.
+    pub waits_for_leader: bool,
+    /// The memory that a member's writes may hold while they wait for its disk.
+    pub unsynced_bytes_max: usize,
     /// The faults.
     pub planned: Vec<Planned>,
     /// The mutant of log, replica or store ([`crate::mutants`]) that all replicas run with.
     pub defect: Option<&'static str>,
+}
+
+impl<O> Plan<O> {
+    /// Whether the members may change in this run.
+    #[must_use]
+    pub fn changes_members(&self) -> bool {
+        self.faults.has(FaultKind::Members) || self.faults.has(FaultKind::Growth)
+    }
+}
+
+/// How the operators of a run change the members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Changes {
+    /// As clients of the server do: by requests at any member, which overlap.
+    Requested,
+    /// At the protocol itself, also several at once and without a check.
+    Direct,
 }
 
 /// An invalid option of a run.
@@ -179,6 +203,20 @@ pub fn draw<F: Family>(
         }
     }
 
+    let has_one_history = F::ORDER == Order::Total && F::finality(&options) == Finality::Certain;
+    if !has_one_history {
+        faults = faults.without(FaultKind::OlderRelease);
+    }
+    // Most clusters have their size from the start, so that all faults meet them at once.
+    let is_grown = rng.chance(0.25) && wishes.nodes.is_none() || wishes.nodes == Some(1);
+    if !(is_grown && F::Protocol::CHANGES_MEMBERS && F::ORDER == Order::Total) {
+        faults = faults.without(FaultKind::Growth);
+    }
+    let nodes = if faults.has(FaultKind::Growth) { 1 } else { nodes };
+    let is_requested = rng.chance(0.5) || faults.has(FaultKind::Growth);
+    let mut older = victims(&mut rng.fork(), nodes, nodes as usize);
+    older.truncate(rng.between(1, nodes) as usize * usize::from(faults.has(FaultKind::OlderRelease)));
+
     let clocks = F::clocks(&options);
     if clocks != Clocks::Free {
         // No system's leases survive a pause or a clock jump: see the paper's own caveat.
@@ -209,7 +247,7 @@ pub fn draw<F: Family>(
     };
     // Liars use up the faults that the protocol tolerates, so no other replica may be lost for good. And with
     // configuration changes, a majority of the new members may be a minority of the present ones.
-    let victims = match (liars.is_empty(), faults.has(FaultKind::Members)) {
+    let victims = match (liars.is_empty(), faults.has(FaultKind::Members) || faults.has(FaultKind::Growth)) {
         (true, false) => victims,
         _ => liars.clone(),
     };
@@ -239,6 +277,14 @@ pub fn draw<F: Family>(
         safety: wishes.safety,
         victims,
         liars,
+        older,
+        changes: if is_requested { Changes::Requested } else { Changes::Direct },
+        waits_for_leader: rng.chance(0.5),
+        unsynced_bytes_max: if rng.chance(0.5) && faults.has(FaultKind::StuckDisk) {
+            8 << 10
+        } else {
+            64 << 20
+        },
         planned: Vec::new(),
         defect,
         options,
@@ -274,11 +320,13 @@ fn victims(rng: &mut Rng, nodes: u64, count: usize) -> Vec<NodeId> {
 fn network(rng: &mut Rng, faults: FaultSet, election: Duration) -> Rates {
     let mut rates = Rates::calm(election / 400, election / 400);
     let (step, doublings) = (20 + rng.below(200) as u32, rng.between(3, 8) as u32);
+    let cube = |share: f64| share * share * share;
     let mut share = |kind: FaultKind, max: f64| {
         let drawn = rng.unit() * max;
         if faults.has(kind) { drawn } else { 0.0 }
     };
-    rates.loss = share(FaultKind::Loss, 0.4);
+    // Mostly little: with two in five lost for a whole run, hardly anything is decided.
+    rates.loss = cube(share(FaultKind::Loss, 1.0)) * 0.4;
     rates.duplication = share(FaultKind::Duplicate, 0.5);
     rates.corruption = share(FaultKind::Corrupt, 0.02);
     rates.encoded = 0.02 + share(FaultKind::Corrupt, 0.2);
@@ -290,149 +338,6 @@ fn network(rng: &mut Rng, faults: FaultSet, election: Duration) -> Rates {
         rates.order = LinkOrder::Free;
     }
     rates
-}
-
-/// Draws the times of the faults: each kind at its own rate, over the whole safety phase.
-fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
-    let mut planned = Vec::new();
-    for kind in FaultKind::ALL.iter().copied() {
-        let mut rng = rng.fork();
-        if !plan.faults.has(kind) {
-            continue;
-        }
-        // The mean time between two faults of a kind. Faults with many variants, or that only matter in
-        // combination, are more frequent.
-        let often =
-            matches!(kind, FaultKind::CrashPoint | FaultKind::Members | FaultKind::Transfer | FaultKind::Rot);
-        let pace = plan.election * (1 + rng.below(16) as u32) / if often { 2 } else { 1 };
-        let mut at = Time::ZERO + pace / 2;
-        loop {
-            at = at + rng.span(pace / 8, pace * 2);
-            if at.since(Time::ZERO) >= plan.safety {
-                break;
-            }
-            let lurks = rng.chance(plan.lurking);
-            let cues = [
-                Cue::Lead,
-                Cue::Lead,
-                Cue::Lead,
-                Cue::Snapshot,
-                Cue::Members,
-                Cue::Members,
-                Cue::Apart,
-                Cue::Apart,
-                Cue::Asked,
-                Cue::Asked,
-            ];
-            let cue = cues[rng.below(cues.len() as u64) as usize];
-            // Half of them at once, before the cue has other effects.
-            let after = rng.span(Duration::ZERO, plan.election / 10).saturating_sub(plan.election / 20);
-            if let Some(fault) = fault(kind, &mut rng, plan) {
-                let (cue, after) = if lurks { (cue, after) } else { (Cue::Clock, Duration::ZERO) };
-                planned.push(Planned { at, cue, after, kind, fault });
-            }
-        }
-    }
-    if plan.faults.has(FaultKind::Partition) && plan.lurking > 0.0 {
-        planned.extend(left_out(rng, &planned, plan.election));
-    }
-    planned.sort_by_key(|planned| planned.at);
-    planned
-}
-
-/// Every other time that a leader is asked for a transfer or a configuration change, it is partitioned from the
-/// result; or, once the members change, the others are.
-fn left_out(rng: &mut Rng, planned: &[Planned], election: Duration) -> Vec<Planned> {
-    let asks = planned.iter().filter(|it| matches!(it.kind, FaultKind::Members | FaultKind::Transfer));
-    asks.filter_map(|ask| {
-        // Half of them at once, while the request is still in flight.
-        let after = rng.span(Duration::ZERO, election / 10).saturating_sub(election / 20);
-        let fault = Fault::LeaveOut { lasts: rng.span(election / 2, election * 4) };
-        let at = Time(ask.at.0.saturating_sub(1));
-        let changes = ask.kind == FaultKind::Members && rng.chance(0.4);
-        let cue = if changes { Cue::Members } else { Cue::Asked };
-        let planned = Planned { at, cue, after, kind: FaultKind::Partition, fault };
-        rng.chance(0.5).then_some(planned)
-    })
-    .collect()
-}
-
-fn fault<O>(kind: FaultKind, rng: &mut Rng, plan: &Plan<O>) -> Option<Fault> {
-    let election = plan.election;
-    let target = if rng.chance(0.4) { Target::Leader(rng.next_u64()) } else { Target::Any(rng.next_u64()) };
-    // One in three is back before the others notice, with its messages still in flight.
-    let down = if rng.chance(0.3) {
-        rng.span(election / 400, election / 20)
-    } else {
-        rng.span(election / 20, election * 3)
-    };
-    let lasts = if rng.chance(0.2) {
-        rng.span(election * 3, election * 12)
-    } else {
-        rng.span(election / 10, election * 5)
-    };
-    let draw = rng.next_u64();
-    let loss = Loss::ALL[rng.below(Loss::ALL.len() as u64) as usize];
-    let victim = |rng: &mut Rng| {
-        let count = plan.victims.len() as u64;
-        (count > 0).then(|| Target::Node(plan.victims[rng.below(count) as usize]))
-    };
-    // A disk that fails at every start would do nothing else if it were retried at once.
-    let repair = down.max(election / 2);
-    let harm = |rng: &mut Rng, damage| Some(Fault::Harm { target: victim(rng)?, damage, down: repair });
-    match kind {
-        FaultKind::Partition => {
-            let shape = Shape::ALL[rng.below(Shape::ALL.len() as u64) as usize];
-            let until = if rng.chance(0.3) { Until::Lead } else { Until::Clock };
-            Some(Fault::Partition { shape, lasts, until, draw })
-        }
-        FaultKind::Clog => Some(Fault::Clog { draw, lasts }),
-        FaultKind::Kill => Some(Fault::Kill { target, down }),
-        FaultKind::Power => Some(Fault::Power { target, loss, down }),
-        FaultKind::Blackout => Some(Fault::Blackout { loss, down }),
-        FaultKind::CrashPoint if rng.chance(0.5) => {
-            let side = if rng.chance(0.5) { Side::Before } else { Side::After };
-            let loss = rng.chance(0.5).then_some(loss);
-            let (packets, skip) =
-                if rng.chance(0.5) { (Packets::Rare, rng.below(4)) } else { (Packets::Any, rng.below(30)) };
-            Some(Fault::CrashAtSend { target, side, packets, skip, loss, down })
-        }
-        FaultKind::CrashPoint => {
-            let effect = if rng.chance(0.5) { Effect::CutBefore } else { Effect::CutAfter };
-            Some(Fault::CrashAtDisk { target, trap: trap(rng, effect), loss, down })
-        }
-        FaultKind::Pause => {
-            // Some end before the others notice, so that a lease may cover the pause or just not.
-            let short = rng.span(election / 20, election);
-            Some(Fault::Pause { target, lasts: if rng.chance(0.4) { short } else { lasts } })
-        }
-        FaultKind::Jump => {
-            Some(Fault::Jump { target, by: rng.span(election / 10, Duration::from_secs(3600)) })
-        }
-        FaultKind::SlowDisk => {
-            Some(Fault::SlowDisk { target, extra: rng.span(election / 100, election * 2), lasts })
-        }
-        FaultKind::StuckDisk => Some(Fault::StuckDisk { target, lasts }),
-        FaultKind::FullDisk => Some(Fault::FullDisk { target, lasts }),
-        FaultKind::DiskError => {
-            let effect = if rng.chance(0.6) { Effect::FailOnce } else { Effect::FailForEver };
-            Some(Fault::DiskError { target, trap: trap(rng, effect), down: repair })
-        }
-        FaultKind::Rot => harm(rng, Damage::Rot),
-        FaultKind::Misdirect => harm(rng, Damage::Misdirected),
-        FaultKind::Stale => harm(rng, Damage::Stale),
-        FaultKind::Wipe => harm(rng, Damage::Wiped),
-        FaultKind::Members => Some(Fault::Members { draw }),
-        FaultKind::Transfer => Some(Fault::Transfer { draw }),
-        FaultKind::Delay
-        | FaultKind::Loss
-        | FaultKind::Duplicate
-        | FaultKind::Reorder
-        | FaultKind::Corrupt
-        | FaultKind::Drift
-        | FaultKind::Snapshots
-        | FaultKind::Byzantine => None,
-    }
 }
 
 /// The plan of a long run: a wide-area cluster of three, with every kind of fault at `pace` on average.
@@ -467,7 +372,10 @@ pub fn long_life<F: Family>(
         ..RunOptions::default()
     };
     let mut plan = draw::<F>(seed, &wishes)?;
-    plan.faults = FaultSet::all().without(FaultKind::Byzantine);
+    let for_short_runs =
+        [FaultKind::Byzantine, FaultKind::Bandwidth, FaultKind::Growth, FaultKind::OlderRelease];
+    plan.faults = for_short_runs.into_iter().fold(FaultSet::all(), FaultSet::without);
+    plan.changes = Changes::Direct;
     plan.rates = Rates::calm(Duration::from_millis(20), Duration::from_millis(10));
     (plan.rates.loss, plan.rates.duplication, plan.rates.corruption) = (0.001, 0.001, 0.0001);
     (plan.rates.doublings_max, plan.rates.encoded) = (6, 0.01);
@@ -484,8 +392,10 @@ pub fn long_life<F: Family>(
     plan.planned.clear();
     for kind in plan.faults.kinds() {
         let mut rng = rng.fork();
-        let harms =
-            matches!(kind, FaultKind::Rot | FaultKind::Misdirect | FaultKind::Stale | FaultKind::Wipe);
+        let harms = matches!(
+            kind,
+            FaultKind::Rot | FaultKind::Misdirect | FaultKind::Stale | FaultKind::Wipe | FaultKind::ZeroedEnd
+        );
         let pace = if harms { pace * 10 } else { pace };
         let mut at = Time::ZERO;
         loop {
@@ -500,24 +410,4 @@ pub fn long_life<F: Family>(
     }
     plan.planned.sort_by_key(|planned| planned.at);
     Ok(plan)
-}
-
-/// A trap for a future call: for any that changes something, or for one kind, which may be rare.
-fn trap(rng: &mut Rng, effect: Effect) -> Trap {
-    let rare = [
-        Call::Create,
-        Call::Rename,
-        Call::Remove,
-        Call::SyncDir,
-        Call::SyncAll,
-        Call::Preallocate,
-        Call::Settle,
-        Call::Shrink,
-    ];
-    let common = [Call::Write, Call::SyncData];
-    match rng.below(4) {
-        0 => Trap { skip: rng.below(40), only: None, effect },
-        1 => Trap { skip: rng.below(8), only: Some(common[rng.below(2) as usize]), effect },
-        _ => Trap { skip: rng.below(3), only: Some(rare[rng.below(rare.len() as u64) as usize]), effect },
-    }
 }

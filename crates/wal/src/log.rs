@@ -49,6 +49,8 @@ pub struct LogOptions {
     pub segment_bytes_max: u64,
     /// How to handle corruption.
     pub on_damage: OnDamage,
+    /// All records before this sequence number are known to have been durable, so a log that ends earlier is damaged.
+    pub synced_before: u64,
 }
 
 /// How to handle acknowledged records that cannot be read.
@@ -63,7 +65,12 @@ pub enum OnDamage {
 
 impl Default for LogOptions {
     fn default() -> Self {
-        LogOptions { segment_bytes_first: 4 << 20, segment_bytes_max: 64 << 20, on_damage: OnDamage::Refuse }
+        LogOptions {
+            segment_bytes_first: 4 << 20,
+            segment_bytes_max: 64 << 20,
+            on_damage: OnDamage::Refuse,
+            synced_before: 0,
+        }
     }
 }
 
@@ -158,7 +165,8 @@ impl Log {
         options: LogOptions,
         ahead: impl FnOnce(&SnapshotFile),
     ) -> Result<(Log, Recovery), LogError> {
-        let found = recover(&disk, identity, options.on_damage == OnDamage::Refuse, ahead)?;
+        let found =
+            recover(&disk, identity, options.on_damage == OnDamage::Refuse, options.synced_before, ahead)?;
         for name in &found.obsolete {
             disk.remove(name).map_err(|error| LogError::io("removing", disk.path(name), error))?;
         }
@@ -212,7 +220,7 @@ impl Log {
     /// # Errors
     /// As [`Log::open`].
     pub fn examine(disk: Arc<dyn Disk>, identity: Identity) -> Result<(Recovery, u64), LogError> {
-        let found = recover(&disk, identity, true, |_| ())?;
+        let found = recover(&disk, identity, true, 0, |_| ())?;
         Ok((found.recovery, found.next))
     }
 

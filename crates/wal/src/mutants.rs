@@ -12,6 +12,8 @@ synod_core::thread_mutants! {
     LogRenamesUnsynced,
     /// Takes damage in the middle of the log for a torn end, and drops what follows.
     LogDamageIsTorn,
+    /// Takes zeros over the synced end of the log for its end, although the file `applied` proves otherwise.
+    LogTrustsZeroedEnd,
     /// Takes a torn end for damage, and refuses to open.
     LogTornIsDamage,
     /// Believes a batch whose checksum does not match.

@@ -20,6 +20,9 @@
 //! torn. [`Log::mark`](crate::Log::mark) closes this gap: a mark, written in a page of its own when the log is
 //! idle, makes rule 1 hold for that batch, too.
 //!
+//! Zeros can also replace the end of the log together with its mark. Nothing in the log shows that, so the caller
+//! passes what it knows from elsewhere ([`LogOptions::synced_before`](crate::LogOptions)).
+//!
 //! Two more facts are checked by length: the last segment has its full capacity, and a segment with a successor
 //! ends with its last batch. So a log whose last file was truncated, or whose last files are missing, is
 //! damaged, too. Zeros after the last segment's batches are the end of the log, however many there are: nothing
@@ -113,6 +116,7 @@ pub(crate) fn recover(
     disk: &Arc<dyn Disk>,
     identity: Identity,
     refuse_damage: bool,
+    synced_before: u64,
     ahead: impl FnOnce(&SnapshotFile),
 ) -> Result<OpenedLog, LogError> {
     let folder = disk.path("");
@@ -145,6 +149,15 @@ pub(crate) fn recover(
         last = Some(reader.read_segment(segment, following.as_ref())?);
     }
     let next = reader.expected;
+    if let Some(last) = last.as_ref().filter(|_| next < synced_before && !Mutant::LogTrustsZeroedEnd.is_on())
+    {
+        let what = format!(
+            "the log ends here, but the file `applied` shows that it was synced up to record {}; if this directory is a \
+             copy of a running member's, delete that file to start with the rest",
+            synced_before - 1
+        );
+        reader.damaged(&disk.path(&names::segment(last.header.number)), last.end as usize, None, what)?;
+    }
     if next > NUMBER_MAX / 2 {
         // Far below the largest possible number, so that additions elsewhere cannot overflow.
         let file = disk.path(&names::segment(*segments.last().unwrap_or(&0)));

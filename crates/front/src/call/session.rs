@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use http::HeaderValue;
 use synod_core::wire::{Reader, put_bytes, put_u64};
 use synod_core::{Vector, Wire, WireError};
+pub use synod_node::Place;
 
 use crate::status::{Code, Status};
 
@@ -21,15 +22,6 @@ const TOKEN_MAX: usize = 16 << 10;
 /// Session tokens of one call.
 pub const TOKENS_MAX: usize = 32;
 const VERSION: u8 = 1;
-
-/// The position up to which a replica has applied.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
-    /// An index in the log that all replicas share.
-    Index(u64),
-    /// A vector clock, for protocols without a total order.
-    Vector(Vector),
-}
 
 /// A session token.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,29 +1,19 @@
-//! The Cluster service, and the calls of Auth that have a correct answer without users.
-//!
-//! A member is added in two steps: its addresses are published through the log like any command, so that all members
-//! can reach it, and then the configuration changes. A removal has the opposite order. As in etcd
-//! (`--strict-reconfig-check`), a change is refused if too few members have started or too few are connected. The
-//! second condition is checked here, so that a call does not time out without a quorum, and again where the change is
-//! proposed (`node/health.rs`).
+//! The Cluster service. The coordinator checks each change and makes it; this module converts the requests.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use synod_api::etcdserverpb as pb;
-use synod_core::{Change, NodeId};
-use synod_kv::op::{MemberAttributes, Op};
+use synod_core::NodeId;
+use synod_node::{Edit, Guard, MemberChange};
 
-use super::caller::Requester;
 use super::{Service, decode};
-use crate::backend::{Backend, Guard, MemberInfo};
+use crate::backend::{Backend, MemberInfo};
 use crate::call::payload::Payload;
 use crate::contract::{Call, Level};
-use crate::outcome::Failure;
-use crate::status::{self, Code, Status};
+use crate::status::{Code, Status};
 use crate::values::{Address, Scheme, added_member_id};
 
-/// Members of a cluster.
-const MEMBERS_MAX: usize = 31;
 /// Peer URLs of an added member.
 const ADDRESSES_MAX: usize = 64;
 
@@ -35,14 +25,6 @@ fn shown(member: MemberInfo) -> pb::Member {
         client_urls: member.client_urls,
         is_learner: member.is_learner,
     }
-}
-
-fn not_found() -> Status {
-    Status::new(Code::NotFound, "etcdserver: member not found")
-}
-
-fn refused(sentence: &'static str) -> Status {
-    Status::new(Code::FailedPrecondition, sentence)
 }
 
 /// Parses and sorts the URLs of a request.
@@ -64,38 +46,11 @@ fn addresses(urls: &[String]) -> Result<Vec<Address>, Status> {
     Ok(addresses)
 }
 
-/// Checks that no member except `but` uses one of these addresses.
-fn check_free(members: &[MemberInfo], addresses: &[Address], but: Option<NodeId>) -> Result<(), Status> {
-    let taken = |member: &MemberInfo| {
-        Some(member.id) != but && addresses.iter().any(|url| member.peer_urls.contains(&url.to_string()))
-    };
-    if members.iter().any(taken) { Err(refused("etcdserver: Peer URLs already exists")) } else { Ok(()) }
-}
-
-/// Whether a member has started at least once, by the published data.
-fn has_started(member: &MemberInfo) -> bool {
-    !member.client_urls.is_empty()
-}
-
-/// The voting members.
-fn voters(members: &[MemberInfo]) -> impl Iterator<Item = &MemberInfo> {
-    members.iter().filter(|member| !member.is_learner)
+fn texts(addresses: &[Address]) -> Vec<String> {
+    addresses.iter().map(Address::to_string).collect()
 }
 
 impl<B: Backend> Service<B> {
-    /// The condition for changes requested here.
-    fn guard(&self) -> Guard {
-        if self.options.strict_reconfig { Guard::Quorum } else { Guard::None }
-    }
-
-    /// Checks that the change leaves a quorum of connected members.
-    fn check_connected(&self, change: Change) -> Result<(), Status> {
-        match self.guard() == Guard::None || self.backend.keeps_quorum(change) {
-            true => Ok(()),
-            false => Err(status::unhealthy()),
-        }
-    }
-
     pub(super) async fn member_list(&self, body: Bytes) -> Result<Payload, Status> {
         let request: pb::MemberListRequest = decode(body)?;
         if request.linearizable {
@@ -110,89 +65,48 @@ impl<B: Backend> Service<B> {
         self.backend.members().into_iter().map(shown).collect()
     }
 
-    /// A linearizable read of the member list.
-    async fn members_now(&self) -> Result<Vec<MemberInfo>, Status> {
-        self.fence_if_any().await?;
-        Ok(self.backend.members())
+    async fn change(&self, edit: Edit) -> Result<(), Status> {
+        let guard = if self.options.strict_reconfig { Guard::Quorum } else { Guard::None };
+        let change = MemberChange { edit, guard, learners_max: self.options.learners_max, is_repeat: false };
+        Ok(self.backend.change_members(change).await?)
     }
 
-    pub(super) async fn member_add(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn member_add(&self, body: Bytes) -> Result<Payload, Status> {
         let request: pb::MemberAddRequest = decode(body)?;
         self.allow(Call::Reconfigure, Level::Linearizable)?;
         let addresses = addresses(&request.peer_urls)?;
         let nanos = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         let id = added_member_id(&addresses, self.backend.identity().cluster, nanos);
-        let change = if request.is_learner { Change::AddLearner(id) } else { Change::AddVoter(id) };
-        self.check_connected(change)?;
-        let members = self.members_now().await?;
-        check_free(&members, &addresses, None)?;
-        if members.len() >= MEMBERS_MAX {
-            let sentence = format!("synod: a cluster has at most {MEMBERS_MAX} members");
-            return Err(Status::new(Code::FailedPrecondition, sentence));
-        }
-        if request.is_learner {
-            if members.iter().filter(|member| member.is_learner).count() >= self.options().learners_max {
-                return Err(refused("etcdserver: too many learner members in cluster"));
-            }
-        } else {
-            let started = voters(&members).filter(|member| has_started(member)).count();
-            // The new member does not run yet, but counts from the moment it is added. A cluster of one waits for it
-            // instead.
-            let (count, guarded) = (voters(&members).count(), self.guard() == Guard::Quorum);
-            if guarded && count > 1 && started < count.div_ceil(2) + 1 {
-                return Err(status::not_enough_started());
-            }
-        }
-        let peer_urls: Vec<String> = addresses.iter().map(Address::to_string).collect();
-        let attributes = MemberAttributes { peer_urls: peer_urls.clone(), ..MemberAttributes::default() };
-        self.propose(who, Op::MemberPublish { node: id.0, attributes }).await?;
-        if let Err(failure) = self.backend.change_members(change, self.guard()).await {
-            // The result does not matter: an address without a member in the configuration is unused.
-            let forgotten = self.propose(who, Op::MemberForget { node: id.0 }).await;
-            tracing::warn!(member = %id, ?failure, ?forgotten, "a member was not added");
-            return Err(failure.into());
-        }
-        // From now on fences need the second voter, which has not started. A previously single voter has every write
-        // already.
-        if request.is_learner || voters(&members).count() > 1 {
+        let (peer_urls, is_learner) = (texts(&addresses), request.is_learner);
+        self.change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner }).await?;
+        // A barrier would need the second voter, which has not started. The first one has made the change itself.
+        let others = self.members().iter().filter(|member| !member.is_learner && member.id != id.0).count();
+        if is_learner || others > 1 {
             self.fence_if_any().await?;
         }
-        let member = pb::Member { id: id.0, peer_urls, is_learner: request.is_learner, ..Default::default() };
+        let member = pb::Member { id: id.0, peer_urls, is_learner, ..Default::default() };
         let header = Some(self.header(0).message());
         Ok(Payload::encode(&pb::MemberAddResponse { header, member: Some(member), members: self.members() }))
     }
 
-    pub(super) async fn member_remove(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn member_remove(&self, body: Bytes) -> Result<Payload, Status> {
         let request: pb::MemberRemoveRequest = decode(body)?;
         self.allow(Call::Reconfigure, Level::Linearizable)?;
-        self.check_connected(Change::Remove(NodeId(request.id)))?;
-        let members = self.members_now().await?;
-        let gone = members.iter().find(|member| member.id.0 == request.id).ok_or_else(not_found)?;
-        if self.guard() == Guard::Quorum && !gone.is_learner {
-            let left = || voters(&members).filter(|member| member.id != gone.id);
-            if left().filter(|member| has_started(member)).count() < left().count() / 2 + 1 {
-                return Err(status::not_enough_started());
-            }
+        self.change(Edit::Remove(NodeId(request.id))).await?;
+        if request.id != self.backend.identity().member.0 {
+            self.fence_if_any().await?;
         }
-        self.backend.change_members(Change::Remove(gone.id), self.guard()).await?;
-        self.propose(who, Op::MemberForget { node: request.id }).await?;
-        let header = Some(self.header(0).message());
-        Ok(Payload::encode(&pb::MemberRemoveResponse { header, members: self.members() }))
+        let mut members = self.members();
+        members.retain(|member| member.id != request.id);
+        Ok(Payload::encode(&pb::MemberRemoveResponse { header: Some(self.header(0).message()), members }))
     }
 
-    pub(super) async fn member_update(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn member_update(&self, body: Bytes) -> Result<Payload, Status> {
         let request: pb::MemberUpdateRequest = decode(body)?;
         self.allow(Call::Reconfigure, Level::Linearizable)?;
-        let addresses = addresses(&request.peer_urls)?;
-        let members = self.members_now().await?;
-        let member = members.iter().find(|member| member.id.0 == request.id).ok_or_else(not_found)?;
-        check_free(&members, &addresses, Some(member.id))?;
-        let attributes = MemberAttributes {
-            name: member.name.clone(),
-            client_urls: member.client_urls.clone(),
-            peer_urls: addresses.iter().map(Address::to_string).collect(),
-        };
-        self.propose(who, Op::MemberPublish { node: request.id, attributes }).await?;
+        let peer_urls = texts(&addresses(&request.peer_urls)?);
+        self.change(Edit::Update { id: NodeId(request.id), peer_urls }).await?;
+        self.fence_if_any().await?;
         let header = Some(self.header(0).message());
         Ok(Payload::encode(&pb::MemberUpdateResponse { header, members: self.members() }))
     }
@@ -200,20 +114,7 @@ impl<B: Backend> Service<B> {
     pub(super) async fn member_promote(&self, body: Bytes) -> Result<Payload, Status> {
         let request: pb::MemberPromoteRequest = decode(body)?;
         self.allow(Call::Reconfigure, Level::Linearizable)?;
-        let members = self.backend.members();
-        if let Some(learner) = members.iter().find(|member| member.id.0 == request.id && member.is_learner) {
-            // One that has never run has nothing of the log.
-            if !has_started(learner) {
-                return Err(Failure::LearnerNotReady.into());
-            }
-            self.check_connected(Change::AddVoter(NodeId(request.id)))?;
-        }
-        let members = self.members_now().await?;
-        let member = members.iter().find(|member| member.id.0 == request.id).ok_or_else(not_found)?;
-        if !member.is_learner {
-            return Err(status::no_learner());
-        }
-        self.backend.change_members(Change::AddVoter(member.id), self.guard()).await?;
+        self.change(Edit::Promote(NodeId(request.id))).await?;
         self.fence_if_any().await?;
         let header = Some(self.header(0).message());
         Ok(Payload::encode(&pb::MemberPromoteResponse { header, members: self.members() }))

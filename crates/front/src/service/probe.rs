@@ -111,6 +111,10 @@ impl<B: Backend> Service<B> {
 
     /// Checks a read at the strongest level of the protocol.
     async fn readable(&self) -> Result<(), Status> {
+        // A follower can still read for a while, but soon falls behind.
+        if self.backend.is_disk_stalled() {
+            return Err(Status::new(Code::Unavailable, "synod: the disk of this member has stalled"));
+        }
         match self.backend.fence().await {
             Ok(()) | Err(Failure::Unsupported(_)) => self.read_here(),
             Err(failure) => Err(failure.into()),

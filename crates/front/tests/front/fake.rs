@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use synod_core::{Audience, Change, NodeId, Role, Time};
+use synod_core::{Audience, NodeId, Role, Time};
 use synod_front::backend::{
-    Backend, Guard, Identity, Image, LeaseTime, MemberInfo, SharedStore, Standing, Waiter,
+    Backend, Identity, Image, LeaseTime, MemberChange, MemberInfo, SharedStore, Standing, Waiter,
 };
 use synod_front::call::session::Place;
 use synod_front::call::wakers::WatchWakers;
@@ -179,7 +179,7 @@ impl Backend for Fake {
         Ok(self.store.read().leases().iter().map(|(id, _)| id).collect())
     }
 
-    async fn change_members(&self, _change: Change, _guard: Guard) -> Result<(), Failure> {
+    async fn change_members(&self, _change: MemberChange) -> Result<(), Failure> {
         Err(Failure::Unsupported("the fake is alone"))
     }
 

@@ -199,7 +199,7 @@ impl Store {
                     Err(error) => self.count(Err(error)),
                 }
             }
-            Err(_) => self.count(Err(OpError::Malformed)),
+            Err(error) => self.count(Err(error.into())),
         };
         let result = match audience {
             Audience::Client => result,

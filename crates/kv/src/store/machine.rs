@@ -6,6 +6,7 @@ use std::sync::Weak;
 use synod_core::{Audience, Command, Index, Machine, SnapshotRef, Stamp};
 
 use super::Store;
+use crate::error::OpError;
 use crate::marks::Convergent;
 use crate::mutants::Mutant;
 use crate::op::{Op, Reply};
@@ -33,6 +34,10 @@ impl Machine for Store {
 
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
         self.apply_command(at, command, audience)
+    }
+
+    fn is_unknown(reply: &Reply) -> bool {
+        matches!(reply.result, Err(OpError::UnknownCommand))
     }
 
     fn stamped(&mut self, stamp: &Stamp) {

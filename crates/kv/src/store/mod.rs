@@ -135,7 +135,7 @@ impl Store {
         }
         match Op::decode_all(command.payload.clone()) {
             Ok(op) => self.apply_op(&op, command.id.origin, audience),
-            Err(_) => self.reply(Err(OpError::Malformed)),
+            Err(error) => self.reply(Err(error.into())),
         }
     }
 

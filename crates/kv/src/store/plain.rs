@@ -69,7 +69,7 @@ mod tests {
             let command = Command { id: CommandId { origin: NodeId(1), number }, payload: payload.into() };
             let expected = match Op::decode_all(command.payload.clone()) {
                 Ok(op) => long.apply_op(&op, NodeId(1), audience),
-                Err(_) => long.reply(Err(OpError::Malformed)),
+                Err(error) => long.reply(Err(error.into())),
             };
             let plain = short.apply_plain(&command.payload, audience);
             taken += usize::from(plain.is_some());

@@ -4,8 +4,9 @@
 //! after each event loop iteration and never synced, so it survives a killed process; after a power cut the log's own
 //! index is used.
 //!
-//! An index is written once all records up to it are durable, together with the log's sequence number at that time. A
-//! file that is ahead of its log, for example in a folder assembled from copies, is ignored.
+//! An index is written once all records up to it are durable, together with the log's sequence number at that time. So
+//! a log that ends before that number has lost records, and a member does not start from it. `synod recover` reads what
+//! is left, and ignores the file.
 
 use std::fs::File;
 use std::io;
@@ -59,6 +60,11 @@ impl AppliedFile {
         File::open(folder.join(NAME)).map_or(Index::ZERO, |file| position(&file, sequence))
     }
 
+    /// All records before this sequence number were durable once; zero if the file is missing or invalid.
+    pub(crate) fn synced_before(folder: &Path) -> u64 {
+        File::open(folder.join(NAME)).ok().and_then(|file| content(&file)).map_or(0, |(_, sequence)| sequence)
+    }
+
     /// The state machine has applied up to `at`, by records up to `written`.
     pub(crate) fn applied(&self, at: Index, written: Lsn) {
         let mut state = self.0.lock();
@@ -101,10 +107,13 @@ impl State {
     }
 }
 
-fn position(file: &File, sequence: u64) -> Index {
+fn content(file: &File) -> Option<(Index, u64)> {
     let mut bytes = [0; BYTES];
-    let said = file.read_exact_at(&mut bytes, 0).ok().and_then(|()| decode(&bytes));
-    said.filter(|(_, then)| *then <= sequence).map_or(Index::ZERO, |(at, _)| at)
+    file.read_exact_at(&mut bytes, 0).ok().and_then(|()| decode(&bytes))
+}
+
+fn position(file: &File, sequence: u64) -> Index {
+    content(file).filter(|(_, then)| *then <= sequence).map_or(Index::ZERO, |(at, _)| at)
 }
 
 fn encode(at: Index, sequence: u64) -> [u8; BYTES] {
@@ -139,6 +148,7 @@ mod tests {
         file.durable(Lsn(3), 4);
         file.applied(Index(6), Lsn(3));
         assert_eq!((file.noted(), open(4).1, open(3).1), (Index(6), Index(6), Index::ZERO));
+        assert_eq!(AppliedFile::synced_before(folder.path()), 4);
         let path = folder.path().join(NAME);
         let mut bytes = std::fs::read(&path).expect("read");
         bytes[0] ^= 1;

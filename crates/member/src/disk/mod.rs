@@ -19,12 +19,13 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use synod_core::{Frozen, Index, Lsn, NodeId, Wire};
+use synod_node::DiskEvent;
 use synod_replica::{Piece, TransferId};
 use synod_wal::{Incoming, Log, LogError, Snapshots, Superseded};
 
 pub(crate) use self::applied::AppliedFile;
 use self::queue::{Queue, Woken};
-use crate::node::inbox::{Event, Inbox, Notice};
+use crate::node::inbox::{Event, Inbox};
 use synod_front::metrics::Histogram;
 use synod_front::priority;
 
@@ -69,6 +70,8 @@ enum SnapshotJob<F> {
     Stage(Piece),
     /// Deletes old files, which can take longer than a sync should wait.
     Remove(Superseded),
+    /// Any other write that the event loop must not wait for.
+    Run(Box<dyn FnOnce() + Send>),
 }
 
 /// The handle of both threads. Dropping it stops them without waiting.
@@ -168,6 +171,11 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
         self.snapshots.push(SnapshotJob::Stage(piece));
     }
 
+    /// Runs `work` on the snapshot thread, in order.
+    pub(crate) fn in_background(&self, work: impl FnOnce() + Send + 'static) {
+        self.snapshots.push(SnapshotJob::Run(Box::new(work)));
+    }
+
     /// Completes all jobs, then stops both threads.
     pub(crate) fn finish(mut self) {
         self.begin();
@@ -191,7 +199,7 @@ impl<R, F> Drop for DiskThreads<R, F> {
 fn guarded(inbox: Arc<Inbox>, work: impl FnOnce()) -> impl FnOnce() {
     move || {
         if std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).is_err() {
-            let _ = inbox.push(Event::Disk(Notice::Dead("its thread panicked".to_owned())));
+            let _ = inbox.push(Event::DiskFailed("its thread panicked".to_owned()));
         }
     }
 }
@@ -265,7 +273,7 @@ impl<R: Wire, F> LogKeeper<R, F> {
             };
             if let Err(error) = result {
                 tracing::error!(%error, "the log has failed: nothing is acknowledged any more");
-                self.report(Notice::Dead(error.to_string()));
+                let _ = self.inbox.push(Event::DiskFailed(error.to_string()));
                 return;
             }
         }
@@ -278,7 +286,9 @@ impl<R: Wire, F> LogKeeper<R, F> {
             match job {
                 LogJob::BeginCheckpoint => match self.log.begin_checkpoint() {
                     Err(LogError::NoSpace { .. }) => {
-                        tracing::warn!("no room to start the log anew: it goes on as it is")
+                        tracing::warn!(
+                            "not enough disk space to rotate the log; continuing with the current segment"
+                        )
                     }
                     other => other?,
                 },
@@ -290,7 +300,7 @@ impl<R: Wire, F> LogKeeper<R, F> {
                         if let Some(superseded) = other? {
                             self.snapshots.push(SnapshotJob::Remove(superseded));
                             self.measure();
-                            self.report(Notice::Checkpointed(at, self.durable));
+                            self.report(DiskEvent::Checkpointed(at, self.durable));
                         }
                     }
                 },
@@ -312,7 +322,7 @@ impl<R: Wire, F> LogKeeper<R, F> {
                     self.snapshots.push(SnapshotJob::Remove(superseded));
                     self.measure();
                     self.note_durable(upto);
-                    self.report(Notice::Checkpointed(at, upto));
+                    self.report(DiskEvent::Checkpointed(at, upto));
                     reached = None;
                 }
             }
@@ -363,7 +373,7 @@ impl<R: Wire, F> LogKeeper<R, F> {
         self.numbers.folder_bytes.store(bytes.sum(), Ordering::Relaxed);
     }
 
-    fn report(&self, notice: Notice) {
+    fn report(&self, notice: DiskEvent) {
         // The node may have ended.
         let _ = self.inbox.push(Event::Disk(notice));
     }
@@ -385,15 +395,21 @@ impl<F: Frozen> Saver<F> {
         while let Woken::Work = self.queue.take(&mut jobs, None) {
             for job in jobs.drain(..) {
                 let notice = match job {
-                    SnapshotJob::Save { at, frozen } => {
-                        self.save(at, frozen).unwrap_or_else(|why| Notice::SaveFailed(why.to_string()))
-                    }
+                    SnapshotJob::Save { at, frozen } => self.save(at, frozen).unwrap_or_else(|error| {
+                        tracing::error!(%error, "cannot save a snapshot; trying again");
+                        DiskEvent::SaveFailed
+                    }),
                     SnapshotJob::Stage(piece) => {
                         let (from, transfer) = (piece.from, piece.transfer);
-                        self.stage(piece).unwrap_or_else(|why| {
+                        self.stage(piece).unwrap_or_else(|error| {
+                            tracing::error!(peer = %from, %error, "cannot take a peer's snapshot");
                             self.incoming = None;
-                            Notice::StageFailed(from, transfer, why.to_string())
+                            DiskEvent::StageFailed(from, transfer)
                         })
+                    }
+                    SnapshotJob::Run(work) => {
+                        work();
+                        continue;
                     }
                     SnapshotJob::Remove(superseded) => {
                         if let Err(error) = superseded.remove() {
@@ -407,7 +423,7 @@ impl<F: Frozen> Saver<F> {
         }
     }
 
-    fn save(&self, at: Index, frozen: F) -> std::io::Result<Notice> {
+    fn save(&self, at: Index, frozen: F) -> std::io::Result<DiskEvent> {
         let started = Instant::now();
         let mut writer = self.snapshots.create(at)?;
         frozen.write_to(&mut writer)?;
@@ -419,10 +435,10 @@ impl<F: Frozen> Saver<F> {
             took_ms = started.elapsed().as_millis() as u64,
             "saved snapshot"
         );
-        Ok(Notice::Saved(file.to_ref()))
+        Ok(DiskEvent::Saved(file.to_ref()))
     }
 
-    fn stage(&mut self, piece: Piece) -> Result<Notice, LogError> {
+    fn stage(&mut self, piece: Piece) -> Result<DiskEvent, LogError> {
         let (from, transfer) = (piece.from, piece.transfer);
         if piece.offset == 0 {
             self.incoming = None;
@@ -438,12 +454,12 @@ impl<F: Frozen> Saver<F> {
             Some(sum) => {
                 let file = incoming.finish(sum)?;
                 tracing::info!(index = piece.at.0, bytes = file.bytes(), %from, "received a peer's snapshot");
-                Ok(Notice::Installed(from, transfer, file.to_ref()))
+                Ok(DiskEvent::Installed(from, transfer, file.to_ref()))
             }
             None => {
                 let upto = incoming.received();
                 self.incoming = Some((from, transfer, incoming));
-                Ok(Notice::Staged(from, transfer, upto))
+                Ok(DiskEvent::Staged(from, transfer, upto))
             }
         }
     }

@@ -16,18 +16,23 @@ impl Frozen for Text {
     }
 }
 
-fn notices(inbox: &Inbox, wanted: usize) -> Vec<Notice> {
+fn events(inbox: &Inbox, wanted: usize) -> Vec<Event> {
     let mut all = Vec::new();
     while all.len() < wanted {
         let mut events = Vec::new();
         inbox.drain(&mut events);
-        all.extend(events.into_iter().filter_map(|event| match event {
-            Event::Disk(notice) => Some(notice),
-            _ => None,
-        }));
+        all.extend(events.into_iter().filter(|event| matches!(event, Event::Disk(_) | Event::DiskFailed(_))));
         std::thread::yield_now();
     }
     all
+}
+
+fn notices(inbox: &Inbox, wanted: usize) -> Vec<DiskEvent> {
+    let notice = |event| match event {
+        Event::Disk(notice) => notice,
+        _ => panic!("the disk failed"),
+    };
+    events(inbox, wanted).into_iter().map(notice).collect()
 }
 
 const IDENTITY: Identity = Identity { cluster: 7, node: NodeId(1) };
@@ -49,15 +54,15 @@ fn records_snapshots_and_checkpoints_are_kept() {
     let (mut threads, inbox) = start(&disk);
     threads.append(vec![1, 2], Lsn(2));
     threads.begin();
-    assert!(matches!(notices(&inbox, 1)[..], [Notice::Durable(Lsn(2))]));
+    assert!(matches!(notices(&inbox, 1)[..], [DiskEvent::Durable(Lsn(2))]));
     threads.save(Index(5), Text(b"state"));
-    assert!(matches!(&notices(&inbox, 1)[..], [Notice::Saved(it)] if it.at == Index(5) && it.bytes == 5));
+    assert!(matches!(&notices(&inbox, 1)[..], [DiskEvent::Saved(it)] if it.at == Index(5) && it.bytes == 5));
     threads.checkpoint(Index(5), vec![3], Lsn(2));
     threads.append(vec![4], Lsn(3));
     threads.begin();
     let heard = notices(&inbox, 2);
     assert!(
-        matches!(heard[..], [Notice::Checkpointed(Index(5), Lsn(2)), Notice::Durable(Lsn(3))]),
+        matches!(heard[..], [DiskEvent::Checkpointed(Index(5), Lsn(2)), DiskEvent::Durable(Lsn(3))]),
         "{heard:?}"
     );
     threads.finish();
@@ -96,7 +101,7 @@ fn messages_wait_for_the_disk() {
     threads.append(vec![4], Lsn(4));
     threads.then(move || say.send(MemoryDisk::new()).expect("the test listens"));
     threads.begin();
-    assert!(matches!(notices(&inbox, 1)[..], [Notice::Dead(_)]));
+    assert!(matches!(events(&inbox, 1)[..], [Event::DiskFailed(_)]));
     threads.finish();
     assert!(said.recv().is_err(), "dropped unsaid");
 }
@@ -111,7 +116,7 @@ fn the_node_hears_before_the_peers() {
     threads.finish();
     let mut events = Vec::new();
     inbox.drain(&mut events);
-    assert!(matches!(events[..], [Event::Disk(Notice::Durable(Lsn(1))), Event::Peer(..)]));
+    assert!(matches!(events[..], [Event::Disk(DiskEvent::Durable(Lsn(1))), Event::Peer(..)]));
 }
 
 /// A peer's snapshot is installed once it is complete with a valid checksum, and refused otherwise.
@@ -131,10 +136,10 @@ fn pieces_become_a_snapshot() {
     threads.stage(piece(1, 0, b"abc", None));
     threads.stage(piece(1, 3, b"def", Some(crc32c::crc32c(b"abcdef"))));
     let heard = notices(&inbox, 2);
-    assert!(matches!(heard[0], Notice::Staged(NodeId(2), 1, 3)));
-    assert!(matches!(&heard[1], Notice::Installed(NodeId(2), 1, it) if it.bytes == 6));
+    assert!(matches!(heard[0], DiskEvent::Staged(NodeId(2), 1, 3)));
+    assert!(matches!(&heard[1], DiskEvent::Installed(NodeId(2), 1, it) if it.bytes == 6));
     threads.stage(piece(2, 0, b"abcdef", Some(1)));
     threads.stage(piece(3, 3, b"def", None));
     let heard = notices(&inbox, 2);
-    assert!(heard.iter().all(|notice| matches!(notice, Notice::StageFailed(..))), "{heard:?}");
+    assert!(heard.iter().all(|notice| matches!(notice, DiskEvent::StageFailed(..))), "{heard:?}");
 }

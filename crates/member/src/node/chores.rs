@@ -1,6 +1,6 @@
-//! Background tasks of a member: publishing its name and URLs, the quota, automatic compaction.
+//! Background tasks of a member: the quota and automatic compaction.
 //!
-//! All of them propose commands as clients do, and retry after failures.
+//! Both propose commands as clients do, and retry after failures.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,54 +8,17 @@ use std::time::Duration;
 use synod_core::NodeId;
 use synod_front::backend::Backend;
 use synod_front::outcome::Failure;
-use synod_kv::op::{MemberAttributes, Op};
+use synod_kv::op::Op;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use super::Node;
+use super::Handle;
 use crate::config::AutoCompaction;
 
 /// The pause before a retry.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Waits for a working cluster, and publishes this member's name and URLs. False if the member stops first.
-///
-/// Peer URLs in the store take precedence over the flags: they may have been updated since.
-pub(crate) async fn publish(node: &Node, flags: MemberAttributes) -> bool {
-    let member = node.identity().member;
-    loop {
-        // Only an up-to-date state shows whether publishing is necessary; without fences the local one must do.
-        let fenced = node.fence().await;
-        let attributes = attributes_of(node, &flags);
-        let outcome = match fenced {
-            Ok(()) | Err(Failure::Unsupported(_)) if is_published(node, &attributes) => return true,
-            Ok(()) | Err(Failure::Unsupported(_)) => {
-                let op = Op::MemberPublish { node: member.0, attributes: attributes.clone() };
-                node.propose(op).await.map(|_| ())
-            }
-            Err(failure) => Err(failure),
-        };
-        match outcome {
-            Ok(()) => return true,
-            Err(Failure::Stopped) => return false,
-            Err(failure) => tracing::warn!(?failure, "cannot publish this member yet; trying again"),
-        }
-        sleep(RETRY).await;
-    }
-}
-
-fn attributes_of(node: &Node, flags: &MemberAttributes) -> MemberAttributes {
-    let store = node.store().read();
-    let known = store.members().get(&node.identity().member.0).filter(|known| !known.peer_urls.is_empty());
-    let peer_urls = known.map_or(&flags.peer_urls, |known| &known.peer_urls).clone();
-    MemberAttributes { peer_urls, ..flags.clone() }
-}
-
-fn is_published(node: &Node, attributes: &MemberAttributes) -> bool {
-    node.store().read().members().get(&node.identity().member.0) == Some(attributes)
-}
-
 /// Keeps the cluster's quota at this member's setting while it is the coordinator.
-pub(crate) async fn keep_quota(node: Node, bytes: u64) {
+pub(crate) async fn keep_quota(node: Handle, bytes: u64) {
     let me = node.identity().member;
     let mut coordinator = node.coordinator();
     while coordinator.wait_for(|coordinator| *coordinator == Some(me)).await.is_ok() {
@@ -85,7 +48,7 @@ const PERIOD_MAX: Duration = Duration::from_secs(3600);
 const SAMPLES: u32 = 10;
 
 /// Compacts automatically while this member is the coordinator.
-pub(crate) async fn compact(node: Node, mode: AutoCompaction) {
+pub(crate) async fn compact(node: Handle, mode: AutoCompaction) {
     match mode {
         AutoCompaction::Off => {}
         AutoCompaction::Revision(keep) => {
@@ -146,7 +109,7 @@ impl Window {
     }
 }
 
-async fn compact_to(node: &Node, revision: i64) {
+async fn compact_to(node: &Handle, revision: i64) {
     let keeps_house =
         node.standing().coordinator == Some(node.identity().member) && node.identity().member != NodeId(0);
     let compacted = node.store().read().compacted();

@@ -17,7 +17,7 @@ use synod_front::values::Address;
 use synod_kv::op::{Alarm, AlarmAction, AlarmKind, Op};
 use tokio::time::sleep;
 
-use super::{Node, joining};
+use super::{Handle, joining};
 use crate::config::CorruptionChecks;
 use crate::transport::HASH_PAGE;
 use crate::transport::secure::PeerSecurity;
@@ -35,7 +35,7 @@ struct Hash {
 }
 
 /// This member's hash up to a revision; zero means the current one. `None` if it is not there, or compacted.
-async fn own(node: &Node, revision: i64) -> Option<Hash> {
+async fn own(node: &Handle, revision: i64) -> Option<Hash> {
     let view = node.store().write().freeze_view();
     let found = run_long(move || view.hash_kv(revision)).await.ok()?.ok()?;
     Some(Hash { hash: found.hash, compacted: found.compact_revision, revision: found.hash_revision })
@@ -43,7 +43,7 @@ async fn own(node: &Node, revision: i64) -> Option<Hash> {
 
 /// The page with this member's hash, for the other members. It says whose it is: other clusters may have taken over an
 /// address.
-pub(crate) async fn page(node: Node, revision: i64) -> String {
+pub(crate) async fn page(node: Handle, revision: i64) -> String {
     let Some(hash) = own(&node, revision).await else { return "{}".to_owned() };
     let page = json!({
         "whose": whose(node.identity().cluster, node.identity().member),
@@ -84,7 +84,7 @@ fn outliers(hashes: &BTreeMap<NodeId, Hash>) -> Vec<NodeId> {
 }
 
 /// Compares the members' histories up to a revision. Members that do not answer, or are not there yet, are left out.
-async fn compare(node: &Node, security: &PeerSecurity, revision: i64) -> Vec<NodeId> {
+async fn compare(node: &Handle, security: &PeerSecurity, revision: i64) -> Vec<NodeId> {
     let Some(mine) = own(node, revision).await else { return Vec::new() };
     let me = node.identity().member;
     let mut hashes = BTreeMap::from([(me, mine)]);
@@ -110,7 +110,7 @@ async fn compare(node: &Node, security: &PeerSecurity, revision: i64) -> Vec<Nod
 }
 
 /// Whether all replicas have the same revisions, so that their hashes can be compared.
-fn is_comparable(node: &Node) -> bool {
+fn is_comparable(node: &Handle) -> bool {
     node.contract().check(Call::HashKv, Level::Linearizable).is_ok()
 }
 
@@ -118,7 +118,7 @@ fn is_comparable(node: &Node) -> bool {
 ///
 /// # Errors
 /// If it differs from the majority's.
-pub(crate) async fn check_first(node: &Node, security: &PeerSecurity) -> Result<(), String> {
+pub(crate) async fn check_first(node: &Handle, security: &PeerSecurity) -> Result<(), String> {
     if is_comparable(node) && compare(node, security, 0).await.contains(&node.identity().member) {
         return Err(
             "--initial-corrupt-check: this member's data differs from the other members': remove it from the cluster, \
@@ -130,7 +130,7 @@ pub(crate) async fn check_first(node: &Node, security: &PeerSecurity) -> Result<
 }
 
 /// Compares the members' data while this member is the coordinator.
-pub(crate) async fn watch(node: Node, checks: CorruptionChecks, security: Arc<PeerSecurity>) {
+pub(crate) async fn watch(node: Handle, checks: CorruptionChecks, security: Arc<PeerSecurity>) {
     if !is_comparable(&node) || !node.opened().await {
         return;
     }
@@ -154,7 +154,7 @@ pub(crate) async fn watch(node: Node, checks: CorruptionChecks, security: Arc<Pe
     tokio::join!(periodic, compactions);
 }
 
-async fn raise(node: &Node, security: &PeerSecurity, revision: i64) {
+async fn raise(node: &Handle, security: &PeerSecurity, revision: i64) {
     if node.standing().coordinator != Some(node.identity().member) {
         return;
     }

@@ -6,14 +6,10 @@
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use synod_core::{Index, Lsn, NodeId, SnapshotRef};
+use synod_core::{Lsn, NodeId};
 use synod_front::backend::{Image, Waiter};
-use synod_front::call::session::Place;
-use synod_front::outcome::Failure;
-use synod_replica::TransferId;
+use synod_node::{DiskEvent, Failure, Greeting, LinkEvent, MemberReply, MemberRequest, Place, Rejection};
 use tokio::sync::{Notify, oneshot};
-
-use super::ask::{MemberReply, MemberRequest};
 
 /// The receiver of a response, which may be gone.
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, Failure>>;
@@ -31,10 +27,12 @@ pub(crate) enum Event {
     Fence(Answer<()>),
     /// A client's session needs this replica to apply up to these positions.
     Reach(Vec<Place>, Answer<()>),
-    /// A request for the leader.
-    MemberRequest(MemberRequest, Answer<MemberReply>),
-    /// A peer reports that this member was removed.
-    ToldRemoved(NodeId),
+    /// A request for the coordinator.
+    Request(MemberRequest, Answer<MemberReply>),
+    /// A peer connects.
+    Greeting(Greeting, oneshot::Sender<Result<(), Rejection>>),
+    /// The connection to a peer has changed.
+    Link(NodeId, LinkEvent),
     /// A client requests a leadership transfer.
     MoveLeader(NodeId, Answer<()>),
     /// The member is about to stop, and transfers leadership first.
@@ -46,30 +44,11 @@ pub(crate) enum Event {
     /// Messages from a peer.
     Peer(NodeId, Vec<Bytes>),
     /// A report of a disk thread.
-    Disk(Notice),
+    Disk(DiskEvent),
+    /// The log has failed: nothing may be acknowledged any more.
+    DiskFailed(String),
     /// Stop the node.
     Stop,
-}
-
-/// A report of a disk thread.
-#[derive(Debug)]
-pub(crate) enum Notice {
-    /// All records up to this one are durable.
-    Durable(Lsn),
-    /// The log was truncated to the snapshot at this index, and all records up to this one are durable.
-    Checkpointed(Index, Lsn),
-    /// A snapshot was saved.
-    Saved(SnapshotRef),
-    /// A snapshot could not be saved; the log continues.
-    SaveFailed(String),
-    /// A peer's snapshot was written up to this offset.
-    Staged(NodeId, TransferId, u64),
-    /// A peer's snapshot is complete and verified.
-    Installed(NodeId, TransferId, SnapshotRef),
-    /// A peer's snapshot could not be written.
-    StageFailed(NodeId, TransferId, String),
-    /// The log has failed: nothing may be acknowledged any more.
-    Dead(String),
 }
 
 /// The event queue.
@@ -107,7 +86,7 @@ impl Inbox {
         if queue.closed {
             return;
         }
-        queue.events.push(Event::Disk(Notice::Durable(upto)));
+        queue.events.push(Event::Disk(DiskEvent::Durable(upto)));
         if queue.awaits_disk {
             self.wake(queue);
         }
@@ -193,6 +172,6 @@ mod tests {
         assert!(is_woken(&inbox), "another event wakes it, although it is not the first");
         events.clear();
         inbox.drain(&mut events);
-        assert!(matches!(events[..], [Event::Disk(Notice::Durable(Lsn(4))), Event::Nudge]));
+        assert!(matches!(events[..], [Event::Disk(DiskEvent::Durable(Lsn(4))), Event::Nudge]));
     }
 }

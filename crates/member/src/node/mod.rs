@@ -1,35 +1,31 @@
-//! The node's handle for the services, and what surrounds the replica in a server.
+//! The server's side of the node: the handle for the services, and the node's host.
 //!
-//! [`Node`] queues events in the `inbox` and waits for responses; the event loop is [`crate::turn`], and `shared` holds
-//! what both use. `world` implements the replica's interface to disk and peers, `waiters` holds the waiting clients,
-//! `ask` the requests between members, and `chores` the background tasks.
+//! [`Handle`] queues events in the `inbox` and waits for responses; the event loop is [`crate::turn`], and `shared` holds
+//! what both use. `host` connects the node to disk, peers and clients, `machine` to the store; `chores` has the
+//! background tasks.
 
-pub(crate) mod ask;
 pub(crate) mod chores;
 pub(crate) mod clock;
 pub(crate) mod corruption;
 mod founder;
-mod health;
+pub(crate) mod host;
 pub(crate) mod image;
 pub(crate) mod inbox;
 pub(crate) mod joining;
-mod numbered;
+pub(crate) mod machine;
 mod numbers;
 mod payloads;
+mod peer_port;
 pub(crate) mod shared;
-pub(crate) mod waiters;
-pub(crate) mod world;
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use synod_api::Method;
-use synod_core::{Change, Members, NodeId, Role};
-use synod_front::backend::{
-    Backend, Guard, Identity, Image, LeaseTime, MemberInfo, SharedStore, Standing, Waiter,
-};
+use synod_core::{Members, NodeId, Role};
+use synod_front::backend::{Backend, Identity, Image, LeaseTime, MemberInfo, SharedStore, Standing, Waiter};
 use synod_front::background::{AT_A_TIME, run_if_large};
 use synod_front::call::admission::{Admission, PROPOSALS_MAX};
 use synod_front::call::session::Place;
@@ -38,13 +34,11 @@ use synod_front::call::wakers::WatchWakers;
 use synod_front::contract::Contract;
 use synod_front::metrics::Page;
 use synod_front::options::Options;
-use synod_front::outcome::{Cause, Failure};
-use synod_front::values::Address;
 use synod_kv::op::Op;
+use synod_node::{Failure, MemberChange, MemberReply, MemberRequest};
 use synod_proxy::witness;
 use tokio::sync::{oneshot, watch};
 
-use self::ask::{Decline, MemberReply, MemberRequest};
 use self::clock::Clock;
 use self::inbox::{Answer, Event, Inbox};
 use self::shared::Shared;
@@ -54,16 +48,16 @@ const PAYLOAD_BYTES_MAX: usize = crate::transport::FRAME_BYTES_MAX - (1 << 20);
 
 /// The services' handle of the node; cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Node(pub(crate) Arc<Shared>);
+pub(crate) struct Handle(pub(crate) Arc<Shared>);
 
-impl Node {
+impl Handle {
     pub(crate) fn new(
         identity: Identity,
         contract: Contract,
         store: SharedStore,
         members: Members,
         founders: Vec<MemberInfo>,
-    ) -> Node {
+    ) -> Handle {
         let standing = Standing {
             role: Role::Follower,
             leader: None,
@@ -73,7 +67,7 @@ impl Node {
             applied: 0,
             disk_bytes: 0,
         };
-        Node(Arc::new(Shared {
+        Handle(Arc::new(Shared {
             identity,
             clock: Clock::start(),
             contract,
@@ -87,6 +81,8 @@ impl Node {
             coordinator: watch::Sender::new(None),
             stopping: watch::Sender::new(false),
             opened: watch::Sender::new(false),
+            published: watch::Sender::new(false),
+            is_disk_stalled: AtomicBool::new(false),
             scrubbed: watch::Sender::new(0),
             wakers: Arc::default(),
             signer: OnceLock::new(),
@@ -112,27 +108,12 @@ impl Node {
     }
 
     async fn ask_leader(&self, ask: MemberRequest) -> Result<Option<(Duration, i64)>, Failure> {
-        match self.ask_node(|answer| Event::MemberRequest(ask, answer)).await? {
+        match self.ask_node(|answer| Event::Request(ask, answer)).await? {
             MemberReply::Lives { remaining, granted } => Ok(Some((remaining, granted))),
             MemberReply::NoLease => Ok(None),
             MemberReply::NotLeader => Err(Failure::NotLeader),
             // Responses to other requests.
             MemberReply::Changed | MemberReply::Declined(_) => Ok(None),
-        }
-    }
-
-    /// Waits for a fence before a lease is renewed. A deposed leader could renew a lease that its successor lets
-    /// expire, and a new one may not have applied the grant. A leader that answers after this fence has applied it, and
-    /// a later one gives the lease its full time.
-    async fn await_a_leader_that_knows(&self) -> Result<(), Failure> {
-        if !self.0.contract.has_fences() {
-            return Ok(());
-        }
-        match self.fence().await {
-            // Where fences are refused permanently (asynchronous replication after a failover), the leader relies on
-            // its clock.
-            Ok(()) | Err(Failure::Unsupported(_)) => Ok(()),
-            Err(failure) => Err(failure),
         }
     }
 
@@ -156,58 +137,9 @@ impl Node {
         // The node may have ended already.
         let _ = self.0.inbox.push(Event::Stop);
     }
-
-    /// The response to `GET /synod/cluster` on the peer port, for joining members.
-    pub(crate) fn cluster_json(&self) -> String {
-        let mut members = self.members();
-        members.extend(self.0.joining.read().iter().map(|(id, urls)| MemberInfo {
-            id: *id,
-            name: String::new(),
-            peer_urls: urls.iter().map(Address::to_string).collect(),
-            client_urls: Vec::new(),
-            is_learner: false,
-        }));
-        let store = self.0.store.read();
-        let described = |member: &MemberInfo| {
-            // A member publishes its client URLs at its first start.
-            let started = store.members().get(&member.id.0).is_some_and(|said| !said.client_urls.is_empty());
-            serde_json::json!({
-                "id": format!("{:x}", member.id.0),
-                "name": member.name,
-                "peerURLs": member.peer_urls,
-                "started": started,
-            })
-        };
-        let founders: Vec<_> = self.0.founders.iter().map(described).collect();
-        let members: Vec<_> = members.iter().map(described).collect();
-        let page = serde_json::json!({
-            "cluster": format!("{:x}", self.0.identity.cluster),
-            "protocol": self.0.contract.protocol,
-            "founders": founders,
-            "members": members,
-        });
-        page.to_string() + "\n"
-    }
-
-    /// The response to `GET /members` on the peer port.
-    pub(crate) fn members_json(&self) -> String {
-        let members: Vec<_> = self
-            .members()
-            .into_iter()
-            .map(|member| {
-                serde_json::json!({
-                    "id": member.id.0,
-                    "peerURLs": member.peer_urls,
-                    "name": member.name,
-                    "clientURLs": member.client_urls,
-                })
-            })
-            .collect();
-        serde_json::Value::from(members).to_string() + "\n"
-    }
 }
 
-impl Backend for Node {
+impl Backend for Handle {
     fn store(&self) -> &SharedStore {
         &self.0.store
     }
@@ -272,12 +204,10 @@ impl Backend for Node {
     }
 
     async fn renew_lease(&self, id: i64) -> Result<Option<i64>, Failure> {
-        self.await_a_leader_that_knows().await?;
         Ok(self.ask_leader(MemberRequest::Renew(id)).await?.map(|(_, granted)| granted))
     }
 
     async fn lease_time(&self, id: i64) -> Result<Option<LeaseTime>, Failure> {
-        self.await_a_leader_that_knows().await?;
         let told = self.ask_leader(MemberRequest::TimeLeft(id)).await?;
         Ok(told.map(|(remaining, granted)| LeaseTime { remaining, granted }))
     }
@@ -307,30 +237,18 @@ impl Backend for Node {
         sorted.map_err(|status| Failure::Io(status.message.into_owned()))
     }
 
-    fn keeps_quorum(&self, change: Change) -> bool {
-        let members = self.0.members.read();
-        // An impossible change is refused later with its own error.
-        members.enter_joint(&[change]).is_err() || self.0.keeps_quorum(&members, change, |_| false)
-    }
-
-    async fn change_members(&self, change: Change, guard: Guard) -> Result<(), Failure> {
-        match self
-            .ask_node(|answer| Event::MemberRequest(MemberRequest::Change(change, guard), answer))
-            .await?
-        {
+    async fn change_members(&self, change: MemberChange) -> Result<(), Failure> {
+        match self.ask_node(|answer| Event::Request(MemberRequest::Change(change), answer)).await? {
             MemberReply::Changed => Ok(()),
-            MemberReply::Declined(Decline::Busy) => Err(Failure::TimedOut(Cause::Plain)),
-            MemberReply::Declined(Decline::Invalid) => Err(Failure::NotEnoughStarted),
-            MemberReply::Declined(Decline::Unhealthy) => Err(Failure::Unhealthy),
-            MemberReply::Declined(Decline::NotReady) => Err(Failure::LearnerNotReady),
-            MemberReply::Declined(Decline::NoLearner) => Err(Failure::NoLearner),
-            MemberReply::Declined(Decline::Unsupported) => {
-                Err(Failure::Unsupported("synod: the protocol does not change its members so"))
-            }
+            MemberReply::Declined(why) => Err(why.into()),
             MemberReply::NotLeader | MemberReply::NoLease | MemberReply::Lives { .. } => {
                 Err(Failure::NotLeader)
             }
         }
+    }
+
+    fn is_disk_stalled(&self) -> bool {
+        self.0.is_disk_stalled.load(Ordering::Relaxed)
     }
 
     async fn move_leader(&self, to: NodeId) -> Result<(), Failure> {
@@ -340,25 +258,7 @@ impl Backend for Node {
     fn members(&self) -> Vec<MemberInfo> {
         let members = self.0.members.read();
         let store = self.0.store.read();
-        let founder = |id| self.0.founders.iter().find(|founder| founder.id == id);
-        let info = |id: NodeId| {
-            let said = store.members().get(&id.0);
-            let known = founder(id).cloned();
-            MemberInfo {
-                id,
-                name: said
-                    .map(|said| said.name.clone())
-                    .or(known.as_ref().map(|it| it.name.clone()))
-                    .unwrap_or_default(),
-                peer_urls: said
-                    .map(|said| said.peer_urls.clone())
-                    .or(known.map(|it| it.peer_urls))
-                    .unwrap_or_default(),
-                client_urls: said.map(|said| said.client_urls.clone()).unwrap_or_default(),
-                is_learner: members.learners.contains(&id),
-            }
-        };
-        members.all().map(info).collect()
+        members.all().map(|id| self.0.describe(&store, id, members.learners.contains(&id))).collect()
     }
 
     async fn defragment(&self) -> Result<(), Failure> {

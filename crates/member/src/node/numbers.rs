@@ -32,6 +32,8 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         gauge "etcd_server_proposals_applied_total" = standing.applied;
         /// Proposals accepted and not answered yet.
         gauge "synod_proposals_in_flight" = shared.admission.pending();
+        /// Whether the disk has completed no write for two election timeouts. 1 if so, 0 otherwise.
+        gauge "synod_disk_stalled" = flag(shared.is_disk_stalled.load(Relaxed));
         /// The total number of expired leases.
         counter "etcd_debugging_server_lease_expired_total" = shared.leases_expired.load(Relaxed);
         /// The total number of slow apply requests (likely overloaded from slow disk).

@@ -6,7 +6,7 @@ use synod_front::contract::{Cell, Offer};
 use synod_front::values::ConfigError;
 use synod_protocols::backup::{AfterLoss, Options, PrimaryBackup, Replication};
 
-use super::{Chosen, Coordinator, OptionSources, Served, Variant};
+use super::{Chosen, OptionSources, Served, Variant};
 use crate::flag::Flag;
 
 const REPLICATION: &[(&str, Replication)] = &[("sync", Replication::Sync), ("async", Replication::Async)];
@@ -30,7 +30,6 @@ impl Served for PrimaryBackup {
             "Linearizable reads once a failover may have lost writes (async): refuse, or serve",
         ),
     ];
-    const COORDINATOR: Coordinator = Coordinator::Leader;
     const VARIANTS: &'static [Variant] = &[
         Variant { name: "sync", flags: &[("replication", "sync")] },
         Variant { name: "async", flags: &[("replication", "async")] },
@@ -51,9 +50,6 @@ impl Served for PrimaryBackup {
         options.after_loss = flags.word("after-loss", AFTER_LOSS)?;
         if let Some(timeout) = backup_timeout(flags)? {
             options.backup_timeout = timeout;
-        }
-        if from.founders.voters.len() == 1 {
-            options = Options { clock_drift_max: Duration::ZERO, ..options.for_one() };
         }
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
         Ok(options)

@@ -6,11 +6,9 @@ use synod_front::contract::{Cell, Offer};
 use synod_front::values::ConfigError;
 use synod_protocols::causal::{Causal, Options};
 
-use super::{Chosen, Coordinator, OptionSources, Served};
+use super::{Chosen, OptionSources, Served};
 
 impl Served for Causal {
-    const COORDINATOR: Coordinator = Coordinator::Anyone;
-
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
         let mut options = Options::timed(from.settings.timing.heartbeat.max(Duration::from_millis(1)));
         options.zero = from.zero;

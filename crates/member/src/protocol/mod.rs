@@ -1,8 +1,8 @@
 //! The protocols that `synod serve` offers: each has an entry in [`PROTOCOLS`] and a file in this folder.
 //!
 //! Everything around a replica is generic over [`synod_core::Protocol`]. [`Served`] adds what a server needs to run a
-//! protocol: its name, its own flags, the possible cluster sizes, how many members may fail, which member is the
-//! coordinator, and the guarantees that it lacks. Nothing else in this crate names a protocol.
+//! protocol: its name, its own flags, the possible cluster sizes, and the guarantees that it lacks. Nothing else in
+//! this crate names a protocol.
 
 mod backup;
 mod causal;
@@ -15,6 +15,7 @@ mod raft;
 
 use std::time::Duration;
 
+pub use synod_core::Coordinator;
 use synod_core::{Described, Index, Members, NodeId};
 use synod_front::contract::Offer;
 use synod_front::values::{Address, ConfigError};
@@ -30,8 +31,6 @@ pub trait Served: Described + Send + 'static {
     const FLAGS: &'static [Flag] = &[];
     /// The possible sizes of a new cluster.
     const SIZES: Sizes = Sizes::ANY;
-    /// Which member is the coordinator.
-    const COORDINATOR: Coordinator;
     /// The settings that `synod contract` lists separately; empty if there is only one.
     const VARIANTS: &'static [Variant] = &[];
     /// Whether a member that lost its disk may start again.
@@ -140,18 +139,6 @@ impl Sizes {
     pub const ANY: Sizes = Sizes { usual: 3, possible: |count| count >= 1, rule: "one or more" };
 }
 
-/// The coordinator: the member that sets the quota, compacts automatically, and expires leases.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Coordinator {
-    /// The leader or primary of [`synod_core::Status`]. Without one, nothing can be committed.
-    Leader,
-    /// For protocols without a leader that need a majority: the first connected member.
-    Majority,
-    /// For protocols without a leader whose members work alone: the first connected member, or, without a total order,
-    /// each member for itself.
-    Anyone,
-}
-
 /// Whether a member may restart with an empty folder under its old id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskLoss {
@@ -177,14 +164,6 @@ pub struct OptionSources<'a> {
     pub founding: &'a [(NodeId, String, Vec<Address>)],
     /// The Unix time at the replica's time zero, for protocols that need the time of day.
     pub zero: Duration,
-}
-
-impl OptionSources<'_> {
-    /// Options for the heartbeat and the election timeout; `for_one` adapts them to a cluster of one member.
-    fn timed<O>(&self, timed: fn(Duration, Duration) -> O, for_one: fn(O) -> O) -> O {
-        let options = timed(self.settings.timing.heartbeat, self.settings.timing.election_timeout);
-        if self.founders.voters.len() == 1 { for_one(options) } else { options }
-    }
 }
 
 /// An entry in the table of protocols.

@@ -6,7 +6,7 @@ use synod_front::contract::{Cell, Offer};
 use synod_front::values::ConfigError;
 use synod_protocols::paxos::{Options, Paxos};
 
-use super::{Chosen, Coordinator, OptionSources, Served};
+use super::{Chosen, OptionSources, Served};
 use crate::flag::Flag;
 
 impl Served for Paxos {
@@ -15,7 +15,6 @@ impl Served for Paxos {
         "true",
         "Wait for a random time before outbidding another proposer; without, two may duel for ever",
     )];
-    const COORDINATOR: Coordinator = Coordinator::Majority;
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
         // Without a leader, no election timeout applies: a message without a response is repeated after a heartbeat

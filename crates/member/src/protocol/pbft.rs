@@ -15,7 +15,7 @@ use synod_protocols::pbft::{Digest, Keys, Options, Pbft, Subject};
 use synod_proxy::keys::{read_public, read_secret};
 use synod_proxy::witness::signer::Signing;
 
-use super::{Chosen, Coordinator, OptionSources, Served, Sizes};
+use super::{Chosen, OptionSources, Served, Sizes};
 use crate::flag::Flag;
 
 impl Served for Pbft {
@@ -28,7 +28,6 @@ impl Served for Pbft {
         possible: |members| members >= 4,
         rule: "four or more: to bear f liars takes 3f + 1 members",
     };
-    const COORDINATOR: Coordinator = Coordinator::Leader;
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
         let path = |flag: &str, usual: &str| match from.settings.protocol_flags.text(flag) {

@@ -9,7 +9,7 @@ use synod_front::contract::{Cell, Offer};
 use synod_front::values::ConfigError;
 use synod_protocols::pow::{self, Mining, Options, Pow, Record};
 
-use super::{Chosen, Coordinator, DiskLoss, OptionSources, Served};
+use super::{Chosen, DiskLoss, OptionSources, Served};
 use crate::flag::Flag;
 
 /// The interval between slices of hashing, in which other tasks of the member's thread run.
@@ -52,7 +52,6 @@ impl Served for Pow {
             "Hashes that this member tries every 5 ms, when nothing else is to be done; 0: it only follows",
         ),
     ];
-    const COORDINATOR: Coordinator = Coordinator::Anyone;
 
     const DISK_LOSS: DiskLoss = DiskLoss::Harmless;
 

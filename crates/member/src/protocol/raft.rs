@@ -5,7 +5,7 @@ use synod_front::contract::Offer;
 use synod_front::values::ConfigError;
 use synod_protocols::raft::{Options, Raft, Record};
 
-use super::{Chosen, Coordinator, LEASE_READS, OptionSources, Served};
+use super::{Chosen, LEASE_READS, OptionSources, Served};
 use crate::flag::Flag;
 
 impl Served for Raft {
@@ -18,10 +18,8 @@ impl Served for Raft {
         ),
         LEASE_READS,
     ];
-    const COORDINATOR: Coordinator = Coordinator::Leader;
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
-        // Also for a single founder: kubeadm grows every cluster from one member, and `eager_start` already elects it at once.
         let mut options =
             Options::timed(from.settings.timing.heartbeat, from.settings.timing.election_timeout);
         options.pre_vote = from.settings.protocol_flags.switch("pre-vote")?;

@@ -6,17 +6,18 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use synod_core::{NodeId, Wire};
+use synod_core::Wire;
 use synod_front::descriptors::PortKind;
 use synod_front::listener::Accepted;
 use synod_front::values::Address;
 use synod_tls::socket::Socket;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::frame::{self, FRAME_BYTES_MAX, HELLO_BYTES_MAX, Kind};
-use super::hello::{Channel, Hello, PREAMBLE};
+use super::hello::{Channel, Hello, PREAMBLE, announcement};
 use super::{CONNECT_MAX, PeerListener, SILENCE_MAX, STALL_MAX, Shared, http};
 
 /// Connections on the peer port; further ones are closed. Members need two each.
@@ -87,18 +88,23 @@ async fn serve(
         Greeting::Nothing => return Ok(()),
     };
     let identity = &shared.identity;
-    let is_member = |id: NodeId| shared.peers.read().contains_key(&id);
-    let has_left = |id: NodeId| shared.left.read().contains(&id);
-    let objection = hello.objection(identity.me, identity.cluster, identity.protocol, is_member, has_left);
+    let mut objection = hello.objection(identity.me, identity.cluster, identity.protocol);
+    if objection.is_none() {
+        let (answer, admitted) = oneshot::channel();
+        shared.inbound.admit(hello.greeting(), answer);
+        // Without an answer the member is stopping.
+        let Ok(admitted) = admitted.await else { return Ok(()) };
+        objection = admitted.err().map(|rejection| rejection.to_string());
+    }
     if let Some(why) = objection {
-        let addresses: Vec<_> = hello.addresses.iter().map(|a| String::from_utf8_lossy(a)).collect();
+        let addresses = hello.greeting().addresses;
         tracing::warn!(%address, peer = %hello.from.member, ?addresses, reason = %why, "refused a peer's connection");
         let mut out = BytesMut::new();
         frame::encode(&mut out, Kind::Refused, |out| out.extend_from_slice(why.as_bytes()));
         return timeout(STALL_MAX, write(&mut stream, &out)).await?;
     }
     let mut out = BytesMut::new();
-    frame::encode(&mut out, Kind::Welcome, |_| {});
+    frame::encode(&mut out, Kind::Welcome, |out| out.extend_from_slice(&announcement()));
     write(&mut stream, &out).await?;
     listen(stream, buffer, &hello, shared).await
 }
@@ -154,7 +160,7 @@ async fn listen(
     shared: &Shared,
 ) -> io::Result<()> {
     let from = hello.from.member;
-    let numbers = {
+    let (numbers, mut is_wanted) = {
         let peers = shared.peers.read();
         let Some(peer) = peers.get(&from) else { return Ok(()) };
         if hello.channel == Channel::Messages {
@@ -163,51 +169,52 @@ async fn listen(
             peer.bulk.peer_says(said.clone());
             peer.talk.peer_says(said);
         }
-        peer.numbers.clone()
+        (peer.numbers.clone(), peer.is_wanted.subscribe())
     };
-    numbers.heard.store(true, Ordering::Relaxed);
     tracing::info!(peer = %from, channel = ?hello.channel, "a peer has connected");
     let mut messages = Vec::new();
     let mut pongs = BytesMut::new();
-    let ended = loop {
+    let receiving = async {
         loop {
-            match frame::decode(&mut buffer, FRAME_BYTES_MAX) {
-                Ok(Some((Kind::Data, message))) => messages.push(message),
-                Ok(Some((Kind::Ping, clock))) => {
-                    frame::encode(&mut pongs, Kind::Pong, |out| out.extend_from_slice(&clock));
+            loop {
+                match frame::decode(&mut buffer, FRAME_BYTES_MAX) {
+                    Ok(Some((Kind::Data, message))) => messages.push(message),
+                    Ok(Some((Kind::Ping, clock))) => {
+                        frame::encode(&mut pongs, Kind::Pong, |out| out.extend_from_slice(&clock));
+                    }
+                    Ok(Some((kind, _))) => {
+                        return Err(io::Error::other(format!("{kind:?} after the greeting")));
+                    }
+                    Ok(None) => break,
+                    Err(error) => return Err(io::Error::other(error)),
                 }
-                Ok(Some((kind, _))) => return Err(io::Error::other(format!("{kind:?} after the greeting"))),
-                Ok(None) => break,
-                Err(error) => return Err(io::Error::other(error)),
             }
-        }
-        if !messages.is_empty() {
-            // The member was removed in the meantime.
-            if !shared.peers.read().contains_key(&from) {
-                break Ok(());
+            if !messages.is_empty() {
+                shared.inbound.deliver(from, &mut messages);
             }
-            shared.inbound.deliver(from, &mut messages);
-        }
-        if !pongs.is_empty() {
-            timeout(STALL_MAX, write(&mut stream, &pongs)).await??;
-            pongs.clear();
-        }
-        if buffer.capacity() - buffer.len() < READ_BYTES / 4 {
-            buffer.reserve(READ_BYTES);
-        }
-        match timeout(SILENCE_MAX, stream.read_buf(&mut buffer)).await {
-            Ok(Ok(0)) => break Ok(()),
-            Ok(Ok(count)) => {
-                numbers.received_bytes.fetch_add(count as u64, Ordering::Relaxed);
+            if !pongs.is_empty() {
+                timeout(STALL_MAX, write(&mut stream, &pongs)).await??;
+                pongs.clear();
             }
-            // TLS tells a connection that was cut from one that was closed; here both are the end.
-            Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => break Ok(()),
-            Ok(Err(error)) => break Err(error),
-            Err(_) => break Err(io::Error::other(format!("silent for {SILENCE_MAX:?}"))),
+            if buffer.capacity() - buffer.len() < READ_BYTES / 4 {
+                buffer.reserve(READ_BYTES);
+            }
+            match timeout(SILENCE_MAX, stream.read_buf(&mut buffer)).await {
+                Ok(Ok(0)) => break Ok(()),
+                Ok(Ok(count)) => {
+                    numbers.received_bytes.fetch_add(count as u64, Ordering::Relaxed);
+                }
+                // TLS tells a connection that was cut from one that was closed; here both are the end.
+                Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => break Ok(()),
+                Ok(Err(error)) => break Err(error),
+                Err(_) => break Err(io::Error::other(format!("silent for {SILENCE_MAX:?}"))),
+            }
         }
     };
-    if hello.channel == Channel::Messages {
-        numbers.heard.store(false, Ordering::Relaxed);
+    tokio::select! {
+        biased;
+        // The peer connects again, and learns if it was removed.
+        _ = is_wanted.changed() => Ok(()),
+        ended = receiving => ended,
     }
-    ended
 }

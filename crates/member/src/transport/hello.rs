@@ -2,17 +2,25 @@
 //!
 //! The connecting member sends the preamble and a `Hello`; the other one answers `Welcome`, or `Refused` with a reason,
 //! which both log. The preamble begins with a byte that no HTTP request begins with, to tell the two apart on one port.
+//!
+//! Both announce their feature level where older releases ignore it: as one of the addresses of the `Hello`, and as the
+//! payload of the `Welcome`.
 
 use bytes::{Bytes, BytesMut};
 use synod_core::wire::{Reader, put_bytes, put_u64};
 use synod_core::{NodeId, Wire, WireError};
 use synod_front::backend::Identity;
+use synod_front::values::Address;
+use synod_kv::level::Level;
+use synod_node::Greeting;
 
 /// The first bytes of every peer connection.
 pub(super) const PREAMBLE: [u8; 8] = *b"\x93SYNOD\r\n";
 
 /// The version of all messages between peers, which must be equal on both sides.
 pub(super) const WIRE_VERSION: u64 = 1;
+
+const LEVEL_PREFIX: &str = "synod-level=";
 
 /// Addresses in a `Hello`.
 pub(super) const ADDRESSES_MAX: u64 = 64;
@@ -82,21 +90,32 @@ fn fixed_u64(from: &mut Reader, what: &'static str) -> Result<u64, WireError> {
     Ok(u64::from_le_bytes(bytes))
 }
 
-/// The refusal of a removed member, which recognizes this sentence.
-pub(super) fn removed(member: NodeId) -> String {
-    format!("member {member} was removed from this cluster")
+/// The text by which this release announces its feature level.
+pub(super) fn announcement() -> Bytes {
+    format!("{LEVEL_PREFIX}{}", Level::CURRENT.0).into()
+}
+
+/// The level in such a text.
+pub(super) fn announced(text: &[u8]) -> Level {
+    let number =
+        std::str::from_utf8(text).ok().and_then(|text| text.strip_prefix(LEVEL_PREFIX)?.parse().ok());
+    number.map_or(Level::UNANNOUNCED, Level)
 }
 
 impl Hello {
-    /// Why the member `me` of `cluster` refuses this connection; `None` if it accepts.
-    pub(super) fn objection(
-        &self,
-        me: NodeId,
-        cluster: u64,
-        protocol: &str,
-        is_member: impl FnOnce(NodeId) -> bool,
-        has_left: impl FnOnce(NodeId) -> bool,
-    ) -> Option<String> {
+    /// What the node needs to admit the peer.
+    pub(super) fn greeting(&self) -> Greeting {
+        let texts = || self.addresses.iter().filter_map(|url| std::str::from_utf8(url).ok());
+        let addresses = texts().filter_map(|url| Address::parse("peer-urls", url).ok());
+        Greeting {
+            from: self.from.member,
+            addresses: addresses.map(|address| address.to_string()).collect(),
+            level: texts().map(|text| announced(text.as_bytes())).max().unwrap_or_default(),
+        }
+    }
+
+    /// Why this is no peer for the member `me` of `cluster`, whatever the members are.
+    pub(super) fn objection(&self, me: NodeId, cluster: u64, protocol: &str) -> Option<String> {
         let theirs = String::from_utf8_lossy(&self.protocol);
         let from = self.from.member;
         if self.version != WIRE_VERSION {
@@ -109,10 +128,6 @@ impl Hello {
             Some(format!("member {} was dialled, but this is member {me}: check the peer URLs", self.to))
         } else if from == me {
             Some(format!("member {me} dialled itself: check the peer URLs"))
-        } else if has_left(from) {
-            Some(removed(from))
-        } else if !is_member(from) {
-            Some(format!("member {from} does not belong to this cluster"))
         } else {
             None
         }
@@ -148,11 +163,20 @@ mod tests {
         }
     }
 
+    /// The announcement is read as a level, and not as an address.
+    #[test]
+    fn levels_are_announced_among_the_addresses() {
+        let mut announcing = hello();
+        announcing.addresses.insert(0, announcement());
+        assert_eq!(hello().greeting().level, Level::UNANNOUNCED);
+        assert_eq!(announcing.greeting(), Greeting { level: Level::CURRENT, ..hello().greeting() });
+        assert_eq!(announcing.greeting().addresses, ["http://h:1"]);
+    }
+
     /// Every mismatch is refused with its reason.
     #[test]
     fn strangers_are_refused_with_the_reason() {
-        let says =
-            |hello: Hello| hello.objection(NodeId(2), 7, "raft", |id| id == NodeId(1), |id| id == NodeId(5));
+        let says = |hello: Hello| hello.objection(NodeId(2), 7, "raft");
         assert_eq!(says(hello()), None);
         let cases = [
             (Hello { version: 9, ..hello() }, "version"),
@@ -160,8 +184,6 @@ mod tests {
             (Hello { protocol: Bytes::from_static(b"pbft"), ..hello() }, "protocol mismatch"),
             (Hello { to: NodeId(3), ..hello() }, "was dialled"),
             (Hello { from: from(7, 2), ..hello() }, "itself"),
-            (Hello { from: from(7, 4), ..hello() }, "does not belong"),
-            (Hello { from: from(7, 5), ..hello() }, "was removed"),
         ];
         for (hello, why) in cases {
             assert!(says(hello).is_some_and(|said| said.contains(why)), "{why}");

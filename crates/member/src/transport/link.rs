@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 use synod_core::{NodeId, Rng, Wire};
 use synod_front::backend;
 use synod_front::values::Address;
+use synod_kv::level::Level;
+use synod_node::{LinkEvent, Rejection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -184,7 +186,6 @@ impl Link {
         queue.idle = None;
         if self.channel == Channel::Messages {
             self.numbers.connected.store(open, Ordering::Relaxed);
-            if open { self.numbers.answered() } else { self.numbers.lost() }
         }
     }
 
@@ -193,6 +194,12 @@ impl Link {
         let mut queue = self.queue.lock();
         std::mem::swap(&mut queue.frames, spare);
         queue.idle = spare.is_empty().then(|| writer.clone());
+    }
+
+    fn report(&self, inbound: &dyn Inbound, event: LinkEvent) {
+        if self.channel == Channel::Messages {
+            inbound.link(self.to, event);
+        }
     }
 
     fn has_nothing(&self) -> bool {
@@ -214,15 +221,17 @@ pub(super) async fn run(link: Arc<Link>, identity: Identity, inbound: Arc<dyn In
         let all = link.all_addresses();
         let address = &all[attempt % all.len()];
         let trouble = match timeout(CONNECT_MAX, dial(&link, &identity, inbound.as_ref(), address)).await {
-            Ok(Ok(stream)) => {
+            Ok(Ok((stream, level))) => {
                 backoff = BACKOFF_MIN;
                 last_trouble.clear();
                 tracing::info!(peer = %link.to, %address, channel = ?link.channel, "connected to a peer");
                 if link.channel == Channel::Messages {
                     link.set_open(true);
                 }
-                let ended = pump(&link, stream).await;
+                link.report(inbound.as_ref(), LinkEvent::Up(level));
+                let ended = pump(&link, inbound.as_ref(), stream).await;
                 link.set_open(false);
+                link.report(inbound.as_ref(), LinkEvent::Down);
                 match ended {
                     Ended::Idle => continue,
                     Ended::Lost(error) => error.to_string(),
@@ -250,7 +259,7 @@ async fn dial(
     identity: &Identity,
     inbound: &dyn Inbound,
     address: &Address,
-) -> io::Result<PeerStream> {
+) -> io::Result<(PeerStream, Level)> {
     let mut stream = identity.security.dial(address).await?;
     let hello = Hello {
         version: WIRE_VERSION,
@@ -261,8 +270,9 @@ async fn dial(
         addresses: identity
             .addresses
             .iter()
-            .take(ADDRESSES_MAX as usize)
+            .take(ADDRESSES_MAX as usize - 1)
             .map(|address| Bytes::from(address.to_string()))
+            .chain([hello::announcement()])
             .collect(),
     };
     let mut out = BytesMut::from(&PREAMBLE[..]);
@@ -275,10 +285,10 @@ async fn dial(
             return Err(io::Error::other("the peer's port speaks TLS: its address must begin with https://"));
         }
         match frame::decode(&mut answer, HELLO_BYTES_MAX).map_err(io::Error::other)? {
-            Some((Kind::Welcome, _)) => return Ok(stream),
+            Some((Kind::Welcome, text)) => return Ok((stream, hello::announced(&text))),
             Some((Kind::Refused, why)) => {
-                if why == hello::removed(identity.me).as_bytes() {
-                    inbound.told_removed(link.to);
+                if why == Rejection::Removed(identity.me).to_string() {
+                    inbound.link(link.to, LinkEvent::Removed);
                 }
                 return Err(io::Error::other(format!("the peer refused: {}", String::from_utf8_lossy(&why))));
             }
@@ -299,7 +309,7 @@ enum Ended {
 }
 
 /// Writes the queue and sends pings until the connection ends.
-async fn pump(link: &Link, stream: PeerStream) -> Ended {
+async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream) -> Ended {
     let (reader, writer) = match secure::split(stream) {
         Ok(both) => both,
         Err(error) => return Ended::Lost(error),
@@ -308,7 +318,7 @@ async fn pump(link: &Link, stream: PeerStream) -> Ended {
     let started = Instant::now();
     // When the oldest unanswered ping was sent.
     let waiting: Mutex<Option<Instant>> = Mutex::new(None);
-    let hearing = hear(link, reader, started, &waiting);
+    let hearing = hear(link, inbound, reader, started, &waiting);
     tokio::pin!(hearing);
     let mut pings = tokio::time::interval(PING_EVERY);
     let mut written = started;
@@ -342,30 +352,32 @@ async fn pump(link: &Link, stream: PeerStream) -> Ended {
             () = std::future::ready(()), if !buffer.is_empty() || writer.has_unsent() => written = Instant::now(),
             () = link.ready.notified() => continue,
         }
-        if let Err(error) = write(link, &writer, &buffer).await {
+        if let Err(error) = write(link, &writer, &buffer, &waiting).await {
             return Ended::Lost(error);
         }
     }
 }
 
-async fn write(link: &Link, writer: &PeerWriter, bytes: &[u8]) -> io::Result<()> {
-    if bytes.is_empty() && !writer.has_unsent() {
-        return Ok(());
-    }
-    timeout(STALL_MAX, write_all(writer, bytes))
-        .await
-        .map_err(|_| io::Error::other(format!("the peer took nothing for {STALL_MAX:?}")))??;
-    link.numbers.sent_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-    Ok(())
-}
-
-/// Writes all bytes. The writer is shared, which excludes `AsyncWrite`.
-async fn write_all(writer: &PeerWriter, mut bytes: &[u8]) -> io::Result<()> {
+/// Writes all bytes, however slowly the peer takes them. The writer is shared, which excludes `AsyncWrite`.
+async fn write(
+    link: &Link,
+    writer: &PeerWriter,
+    mut bytes: &[u8],
+    ping: &Mutex<Option<Instant>>,
+) -> io::Result<()> {
     while !bytes.is_empty() || writer.has_unsent() {
         match writer.try_write(bytes) {
             Ok(0) if !bytes.is_empty() => return Err(io::ErrorKind::WriteZero.into()),
-            Ok(written) => bytes = &bytes[written..],
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => writer.writable().await?,
+            Ok(written) => {
+                link.numbers.sent_bytes.fetch_add(written as u64, Ordering::Relaxed);
+                bytes = &bytes[written..];
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                let stalled = |_| io::Error::other(format!("the peer took nothing for {STALL_MAX:?}"));
+                timeout(STALL_MAX, writer.writable()).await.map_err(stalled)??;
+                // The peer reads, and the ping may still be in the queue.
+                *ping.lock() = None;
+            }
             Err(error) => return Err(error),
         }
     }
@@ -375,6 +387,7 @@ async fn write_all(writer: &PeerWriter, mut bytes: &[u8]) -> io::Result<()> {
 /// Reads the responses to pings until the connection fails.
 async fn hear(
     link: &Link,
+    inbound: &dyn Inbound,
     mut reader: PeerReader,
     started: Instant,
     waiting: &Mutex<Option<Instant>>,
@@ -390,9 +403,7 @@ async fn hear(
             match frame::decode(&mut buffer, HELLO_BYTES_MAX) {
                 Ok(Some((Kind::Pong, clock))) => {
                     *waiting.lock() = None;
-                    if link.channel == Channel::Messages {
-                        link.numbers.answered();
-                    }
+                    link.report(inbound, LinkEvent::Answered);
                     if let Ok(clock) = <[u8; 8]>::try_from(&clock[..]) {
                         let now = started.elapsed().as_nanos() as u64;
                         let trip = now.saturating_sub(u64::from_le_bytes(clock));

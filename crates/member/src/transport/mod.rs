@@ -17,10 +17,9 @@ mod link;
 mod numbers;
 pub(crate) mod secure;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -28,6 +27,8 @@ use parking_lot::RwLock;
 use synod_core::NodeId;
 use synod_front::listener::Listener;
 use synod_front::values::Address;
+use synod_node::{Greeting, LinkEvent, Rejection};
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 pub(crate) use frame::FRAME_BYTES_MAX;
@@ -43,7 +44,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// The interval of pings.
 const PING_EVERY: Duration = Duration::from_secs(3);
-/// How long one write to a peer may take until its connection is closed.
+/// How long a peer may accept no byte until its connection is closed.
 const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// The identity of a transport's member, checked in the handshake.
@@ -74,6 +75,10 @@ pub(crate) type Answering = Pin<Box<dyn Future<Output = String> + Send>>;
 
 /// The receiver of inbound messages, and the content of the peer port's HTTP pages.
 pub(crate) trait Inbound: Send + Sync + 'static {
+    /// Decides about a peer of this cluster that connects. One that is admitted is among the peers when it is answered.
+    fn admit(&self, greeting: Greeting, answer: oneshot::Sender<Result<(), Rejection>>);
+    /// The connection for messages to a peer has changed.
+    fn link(&self, peer: NodeId, event: LinkEvent);
     /// Takes messages of a member, in order; leaves `messages` empty.
     fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>);
     /// The body of `GET /version`.
@@ -84,8 +89,6 @@ pub(crate) trait Inbound: Send + Sync + 'static {
     fn cluster_json(&self) -> String;
     /// The body of `GET /members/hashkv`: a hash of the history up to a revision.
     fn hash_json(&self, revision: i64) -> Answering;
-    /// A member refused the connection because this one was removed from the cluster.
-    fn told_removed(&self, by: NodeId);
 }
 
 /// An encoded message that can be sent from any thread.
@@ -108,14 +111,14 @@ struct Peer {
     numbers: Arc<PeerNumbers>,
     /// The tasks of the links, which end when this is dropped.
     _tasks: JoinSet<()>,
+    /// Closes the peer's own connections when this is dropped.
+    is_wanted: watch::Sender<()>,
 }
 
 struct Shared {
     identity: Identity,
     inbound: Arc<dyn Inbound>,
     peers: RwLock<BTreeMap<NodeId, Peer>>,
-    /// Removed members, which are told so when they connect.
-    left: RwLock<BTreeSet<NodeId>>,
 }
 
 /// All connections of one member, which close when it is dropped.
@@ -132,8 +135,7 @@ impl Transport {
         listeners: Vec<PeerListener>,
         inbound: Arc<dyn Inbound>,
     ) -> Transport {
-        let shared =
-            Arc::new(Shared { identity, inbound, peers: RwLock::default(), left: RwLock::default() });
+        let shared = Arc::new(Shared { identity, inbound, peers: RwLock::default() });
         let mut accepting = JoinSet::new();
         for listener in listeners {
             accepting.spawn(accept::run(listener, shared.clone()));
@@ -168,14 +170,7 @@ impl Transport {
             let mut tasks = JoinSet::new();
             tasks.spawn(link::run(talk.clone(), self.shared.identity.clone(), self.shared.inbound.clone()));
             tasks.spawn(link::run(bulk.clone(), self.shared.identity.clone(), self.shared.inbound.clone()));
-            peers.insert(id, Peer { talk, bulk, numbers, _tasks: tasks });
-        }
-    }
-
-    /// Sets the removed members.
-    pub(crate) fn set_left(&self, left: &BTreeSet<NodeId>) {
-        if *self.shared.left.read() != *left {
-            self.shared.left.write().clone_from(left);
+            peers.insert(id, Peer { talk, bulk, numbers, _tasks: tasks, is_wanted: watch::Sender::new(()) });
         }
     }
 
@@ -230,25 +225,6 @@ impl Transport {
     #[must_use]
     pub(crate) fn numbers(&self) -> Vec<(NodeId, Arc<PeerNumbers>)> {
         self.shared.peers.read().iter().map(|(id, peer)| (*id, peer.numbers.clone())).collect()
-    }
-
-    /// The number of connected peers.
-    #[must_use]
-    pub(crate) fn connected(&self) -> usize {
-        self.shared
-            .peers
-            .read()
-            .values()
-            .filter(|peer| peer.numbers.connected.load(Ordering::Relaxed))
-            .count()
-    }
-
-    /// The connected peer with the lowest id among those that `counts`.
-    #[must_use]
-    pub(crate) fn first_connected(&self, counts: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-        let peers = self.shared.peers.read();
-        let stands = |peer: &Peer| peer.numbers.connected.load(Ordering::Relaxed);
-        peers.iter().find(|(id, peer)| counts(**id) && stands(peer)).map(|(id, _)| *id)
     }
 }
 

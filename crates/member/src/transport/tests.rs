@@ -1,6 +1,7 @@
 //! Tests with two and three transports on loopback.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -8,21 +9,32 @@ use synod_front::backend;
 use synod_front::values::Scheme;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Notify;
 
 use super::*;
 
 #[derive(Default)]
 struct Ear {
     heard: Mutex<Vec<(NodeId, Bytes)>>,
-    removed_by: Mutex<Vec<NodeId>>,
-    news: Notify,
+    links: Mutex<Vec<(NodeId, LinkEvent)>>,
+    removed: Mutex<Option<NodeId>>,
+}
+
+impl Transport {
+    fn connected(&self) -> usize {
+        self.numbers().iter().filter(|(_, numbers)| numbers.connected.load(Ordering::Relaxed)).count()
+    }
 }
 
 impl Inbound for Ear {
+    fn admit(&self, greeting: Greeting, answer: oneshot::Sender<Result<(), Rejection>>) {
+        let is_removed = *self.removed.lock() == Some(greeting.from);
+        let _ = answer.send(if is_removed { Err(Rejection::Removed(greeting.from)) } else { Ok(()) });
+    }
+    fn link(&self, peer: NodeId, event: LinkEvent) {
+        self.links.lock().push((peer, event));
+    }
     fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>) {
         self.heard.lock().extend(messages.drain(..).map(|message| (from, message)));
-        self.news.notify_one();
     }
     fn version_json(&self) -> String {
         r#"{"etcdserver":"3.5.99"}"#.to_owned()
@@ -35,10 +47,6 @@ impl Inbound for Ear {
     }
     fn hash_json(&self, _: i64) -> Answering {
         Box::pin(std::future::ready("{}".to_owned()))
-    }
-    fn told_removed(&self, by: NodeId) {
-        self.removed_by.lock().push(by);
-        self.news.notify_one();
     }
 }
 
@@ -115,8 +123,6 @@ fn a_peer_that_moves_is_found() {
         until(|| ta.connected() == 1).await;
         ta.send(NodeId(2), Channel::Bulk, |out| out.extend_from_slice(b"moved"));
         until(|| ear.heard.lock().len() == 1).await;
-        let connected = ta.numbers().iter().any(|(_, numbers)| numbers.connected_for().is_some());
-        assert!(connected, "who has answered is connected");
     });
 }
 
@@ -240,26 +246,15 @@ fn another_cluster_is_refused() {
     });
 }
 
-/// A removed member that connects is told so, and by which member; an unknown one is only refused. Peers can change at
-/// run time.
+/// The node learns the level of a peer. A member that is removed loses its connection, and is told why.
 #[test]
 fn a_former_member_is_told() {
     test(async {
-        let [((ta, _ear_a), a), ((tb, ear_b), b)] = strangers(7).await;
-        let both = BTreeMap::from([(NodeId(1), vec![a.clone()]), (NodeId(2), vec![b.clone()])]);
-        tb.set_peers(&both);
-        ta.set_peers(&BTreeMap::from([(NodeId(1), vec![a])]));
-        assert!(ear_b.removed_by.lock().is_empty());
-        ta.set_peers(&both);
-        until(|| ta.connected() == 1 && tb.connected() == 1).await;
+        let Two { one: (ta, ear_a), other: (_tb, ear_b), .. } = two().await;
+        assert_eq!(ear_b.links.lock()[0], (NodeId(1), LinkEvent::Up(synod_kv::level::Level::CURRENT)));
+        *ear_a.removed.lock() = Some(NodeId(2));
         ta.set_peers(&BTreeMap::new());
-        ta.set_left(&BTreeSet::from([NodeId(2)]));
-        // The old connection is closed at its next message, and a new one refused.
-        until(|| {
-            tb.send(NodeId(1), Channel::Messages, |out| out.extend_from_slice(b"hello?"));
-            ear_b.removed_by.lock().first() == Some(&NodeId(1))
-        })
-        .await;
+        until(|| ear_b.links.lock().contains(&(NodeId(1), LinkEvent::Removed))).await;
     });
 }
 

@@ -5,8 +5,8 @@
 
 use synod_core::Index;
 
+use super::PrimaryBackup;
 use super::message::{Position, Record, ViewNumber};
-use super::{Part, PrimaryBackup};
 use crate::flow::{Compacting, SnapshotEnd, compacts};
 
 impl SnapshotEnd for Position {
@@ -23,10 +23,6 @@ impl Compacting for PrimaryBackup {
     fn covered(&self, at: Index) -> Option<Position> {
         let view = self.log.term_at(at).filter(|_| at <= self.decided)?;
         Some(Position { index: at, view })
-    }
-
-    fn is_awaited(&self) -> bool {
-        matches!(&self.part, Part::Primary(leading) if leading.sends_snapshots())
     }
 }
 

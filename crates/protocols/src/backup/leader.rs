@@ -60,7 +60,7 @@ impl LeaderBased for PrimaryBackup {
     }
 
     fn is_busy(&self) -> bool {
-        self.log.bytes() >= self.options.backlog_bytes_max
+        self.log.bytes() >= self.options.backlog_bytes_max.saturating_add(self.snapshots.reserve())
     }
 
     fn order(&mut self, batch: Batch, out: &mut Output<Self>) {

@@ -2,7 +2,7 @@
 //!
 //! The replica layer owns the state machine and its snapshots. Delivered entries stay in memory for lagging
 //! peers, up to `log_bytes_max`. Entries after a snapshot that is being written or sent for a peer stay up to
-//! four times that limit. Unless its checkpoint was taken in advance, all entries after a snapshot that is being
+//! the snapshot's size or four times that limit. Unless its checkpoint was taken in advance, all entries after a snapshot that is being
 //! written stay, because the checkpoint needs them.
 
 use synod_core::{Index, Output, Protocol, SnapshotRef};
@@ -31,9 +31,6 @@ pub(crate) trait Compacting: Protocol {
 
     /// The end of a snapshot at `at`, if the log reaches it and it is known to be decided.
     fn covered(&self, at: Index) -> Option<Self::End>;
-
-    /// Whether a peer is about to continue from a snapshot.
-    fn is_awaited(&self) -> bool;
 
     /// A snapshot of the state after `at` is being written.
     fn freezing(&mut self, at: Index) {
@@ -66,7 +63,7 @@ pub(crate) trait Compacting: Protocol {
         if bytes > budget {
             let delivered = self.delivered().min(self.decided());
             let surplus = |bytes_max, limit| self.surplus(bytes_max, limit);
-            let end = self.snapshots().droppable(budget, delivered, self.is_awaited(), surplus);
+            let end = self.snapshots().droppable(budget, delivered, surplus);
             self.drop_through(end);
         }
         self.snapshots_mut().checkpoint_taken();
@@ -114,7 +111,8 @@ macro_rules! compacts {
 
 pub(crate) use compacts;
 
-/// The methods of [`Protocol`] for checkpoints in advance, for a replica with `write_above(end, records)`.
+/// The methods of [`Protocol`] for checkpoints in advance and for retention, for a replica with
+/// `write_above(end, records)`.
 macro_rules! checkpoints_ahead {
     () => {
         fn checkpoint_ahead(&self, records: &mut Vec<Record>) -> bool {
@@ -123,6 +121,10 @@ macro_rules! checkpoints_ahead {
 
         fn checkpoint_begun(&mut self) {
             self.snapshots.checkpoint_begun();
+        }
+
+        fn retain(&mut self, retention: Option<synod_core::Retention>) {
+            self.snapshots.retention = retention;
         }
     };
 }

@@ -43,13 +43,6 @@ impl<P> Leadership<P> {
     }
 }
 
-impl<P: Peer> Leadership<P> {
-    /// Whether a snapshot is being sent to any peer, which will then continue from there.
-    pub(crate) fn sends_snapshots(&self) -> bool {
-        self.peers.values().any(|peer| peer.snapshot.is_some())
-    }
-}
-
 /// The replication state of a peer: a [`Contact`], and what the protocol adds.
 pub(crate) trait Peer: DerefMut<Target = Contact> {
     /// A snapshot is being sent to it.

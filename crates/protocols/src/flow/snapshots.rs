@@ -1,7 +1,7 @@
 //! A protocol's view of its replica's snapshots: the end of the newest one, and the entries that memory must
 //! keep for it.
 
-use synod_core::{Index, NodeId, Output, Protocol, Time};
+use synod_core::{Index, NodeId, Output, Protocol, Retention, Time};
 
 use super::leadership::Peer;
 
@@ -30,6 +30,8 @@ pub(crate) struct Snapshots<E> {
     pub(crate) is_wanted: bool,
     /// Set until the checkpoint above the newest has been taken, which needs all later entries.
     checkpoint_due: bool,
+    /// What peers need after the snapshots that they were sent.
+    pub(crate) retention: Option<Retention>,
 }
 
 impl<E: SnapshotEnd> Snapshots<E> {
@@ -42,6 +44,7 @@ impl<E: SnapshotEnd> Snapshots<E> {
             is_ahead: false,
             is_wanted: false,
             checkpoint_due: false,
+            retention: None,
         }
     }
 
@@ -137,15 +140,18 @@ impl<E: SnapshotEnd> Snapshots<E> {
         }
     }
 
+    /// The bytes that memory may hold beyond its usual limits, for peers that continue from a snapshot.
+    pub(crate) fn reserve(&self) -> usize {
+        self.retention.map_or(0, |retention| retention.bytes)
+    }
+
     /// The position up to which entries may be dropped from memory, if everything up to `delivered` was
-    /// delivered. `surplus` returns the oldest entries that exceed a size, up to a limit. Entries stay up to four
-    /// times the budget after a snapshot that a peer may continue from: the newest if it `is_awaited`, and the one
-    /// that is being written if a peer wants one.
+    /// delivered. `surplus` returns the oldest entries that exceed a size, up to a limit. Entries that a peer needs
+    /// after a snapshot, sent or still being written, stay up to that snapshot's size or four times the budget.
     pub(crate) fn droppable(
         &self,
         budget: usize,
         delivered: Index,
-        is_awaited: bool,
         surplus: impl Fn(usize, Index) -> Index,
     ) -> Index {
         let mut limit = delivered;
@@ -156,9 +162,9 @@ impl<E: SnapshotEnd> Snapshots<E> {
         if let Some(at) = frozen.filter(|_| !self.is_ahead) {
             limit = limit.min(at);
         }
-        let for_peers = [frozen.filter(|_| self.is_wanted), is_awaited.then_some(self.newest)];
+        let for_peers = [frozen.filter(|_| self.is_wanted), self.retention.map(|retention| retention.after)];
         if let Some(at) = for_peers.into_iter().flatten().min() {
-            limit = limit.min(at.max(surplus(budget.saturating_mul(4), limit)));
+            limit = limit.min(at.max(surplus(budget.saturating_mul(4).max(self.reserve()), limit)));
         }
         surplus(budget, limit)
     }

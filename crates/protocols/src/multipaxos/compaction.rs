@@ -38,10 +38,6 @@ impl Compacting for MultiPaxos {
         let members = self.slots.configurations().at(self.position_of_members(at));
         is_known.then(|| Covered { at, members: members.clone() })
     }
-
-    fn is_awaited(&self) -> bool {
-        matches!(&self.part, Part::Leader(leading) if leading.sends_snapshots())
-    }
 }
 
 impl MultiPaxos {

@@ -79,7 +79,8 @@ impl LeaderBased for MultiPaxos {
             Part::Leader(leading) => leading.waiting_bytes(),
             _ => 0,
         };
-        self.slots.bytes() + waiting >= self.options.backlog_bytes_max
+        self.slots.bytes() + waiting
+            >= self.options.backlog_bytes_max.saturating_add(self.snapshots.reserve())
     }
 
     fn order(&mut self, batch: Batch, _: &mut Output<Self>) {

@@ -116,6 +116,10 @@ impl MultiPaxos {
         // Everything that was recovered is durable.
         paxos.disk = Disk::new(paxos.prefix);
         paxos.wait_for_leader();
+        // A single voter has no leader to wait for, but may have promised a lease to one that was removed.
+        if paxos.slots.members().is_only_voter(paxos.id) && !(start.is_restart && paxos.options.lease_reads) {
+            paxos.election_due = now + paxos.options.heartbeat;
+        }
         paxos.settle_snapshot();
         paxos
     }

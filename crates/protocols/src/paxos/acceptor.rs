@@ -101,7 +101,9 @@ impl Paxos {
         // Beyond the window this replica only follows, as far as its memory allows.
         let is_near = slot.0 <= self.decided.0 + ALPHA;
         is_near
-            || slot.0 <= self.decided.0 + AHEAD_MAX && self.slots.bytes() <= self.options.backlog_bytes_max
+            || slot.0 <= self.decided.0 + AHEAD_MAX
+                && self.slots.bytes()
+                    <= self.options.backlog_bytes_max.saturating_add(self.snapshots.reserve())
     }
 
     /// This acceptor has forgotten its promises up to here.

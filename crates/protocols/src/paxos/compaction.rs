@@ -29,13 +29,11 @@ impl SnapshotEnd for Covered {
     }
 }
 
-/// What this replica has asked for and sent.
+/// What this replica has asked for.
 #[derive(Default)]
 pub(super) struct Compaction {
     /// When a fresh snapshot was last requested.
     wanted_at: Time,
-    /// A snapshot was sent to a replica: later slots stay until then.
-    awaited_until: Time,
 }
 
 impl Compacting for Paxos {
@@ -47,10 +45,6 @@ impl Compacting for Paxos {
         let configurations = self.settings.as_of(at).filter(|_| at <= self.decided)?;
         Some(Covered { at, configurations: self.to_snapshot(configurations) })
     }
-
-    fn is_awaited(&self) -> bool {
-        self.now < self.compaction.awaited_until
-    }
 }
 
 impl Paxos {
@@ -60,7 +54,6 @@ impl Paxos {
         let (now, patience) = (self.now, self.options.patience * 10);
         match self.snapshots.saved() {
             Some(Covered { at, configurations }) if *at >= self.slots.base() => {
-                self.compaction.awaited_until = now + patience;
                 // While a transfer to it is in progress, a second one is dropped.
                 out.send_snapshot(
                     to,

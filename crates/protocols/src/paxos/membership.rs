@@ -7,7 +7,7 @@
 //! slot's acceptors: any set may follow any other, without a joint configuration.
 //!
 //! A configuration names the one it was derived from. If another one was decided in between it is void, and its
-//! proposer derives it again: so two concurrent changes both take effect.
+//! proposer refuses the change as busy: the caller has checked it against a configuration that no longer holds.
 //!
 //! The change takes effect only after [`ALPHA`] more slots, which replicas fill with no-ops.
 
@@ -117,7 +117,9 @@ impl Settings {
 
 /// A change that was requested from this replica.
 pub(super) struct PendingChange {
-    changes: Vec<Change>,
+    /// The slot of the configuration that it was derived from, and the result.
+    after: Index,
+    members: Arc<Members>,
     /// The slot in which its configuration was chosen; whether it is valid is known once all earlier slots are
     /// decided.
     pub(super) chosen_in: Option<Index>,
@@ -140,8 +142,7 @@ impl Paxos {
         belongs(self.members_at(self.decided.next())) || belongs(&self.settings.newest().1)
     }
 
-    /// A slot is decided, and all before it: if it contains the requested change, that is done, or it was void
-    /// and must be derived again.
+    /// A slot is decided, and all before it: if it contains the requested change, that is done, or it was void.
     pub(super) fn settle_change(&mut self, slot: Index) {
         if self.change.as_ref().is_some_and(|change| change.chosen_in == Some(slot)) {
             if self.settings.decided_in(slot).is_some() {
@@ -161,29 +162,30 @@ impl Paxos {
         if self.change.is_some() {
             return out.decline(Refusal::Busy);
         }
-        match changed(&self.settings.newest().1, changes) {
-            Ok(_) => self.change = Some(PendingChange { changes: changes.to_vec(), chosen_in: None }),
+        let (after, members) = self.settings.newest();
+        match changed(members, changes) {
+            Ok(members) => {
+                self.change =
+                    Some(PendingChange { after: *after, members: Arc::new(members), chosen_in: None });
+            }
             Err(error) => out.decline(Refusal::Invalid(error.to_string())),
         }
     }
 
     /// The configuration to propose next, if a change was requested and none is in progress.
     pub(super) fn next_change(&mut self, out: &mut Output<Self>) -> Option<Value> {
-        let PendingChange { changes, chosen_in: None } = self.change.as_ref()? else { return None };
+        let PendingChange { after, members, chosen_in: None } = self.change.as_ref()? else { return None };
         let own = |value: &Value| matches!(value, Value::Members { .. });
         if self.attempts.values().any(|attempt| attempt.own.as_ref().is_some_and(own)) {
             return None;
         }
-        let (after, members) = self.settings.newest();
-        match changed(members, changes) {
-            Ok(members) => Some(Value::Members { after: *after, members: Arc::new(members) }),
-            Err(error) => {
-                // Another replica's change came first, and made this one impossible.
-                self.change = None;
-                out.decline(Refusal::Invalid(error.to_string()));
-                None
-            }
+        if *after != self.settings.newest().0 {
+            // Another replica's change came first.
+            self.change = None;
+            out.decline(Refusal::Busy);
+            return None;
         }
+        Some(Value::Members { after: *after, members: members.clone() })
     }
 }
 

@@ -115,6 +115,10 @@ impl Protocol for Paxos {
         Some(self.attempts_deadline().map_or(learning, |attempts| attempts.min(learning)))
     }
 
+    fn members_in_force(&self) -> synod_core::Members {
+        (**self.members_at(self.decided.next())).clone()
+    }
+
     fn status(&self) -> Status {
         let members = (*self.settings.newest().1).clone();
         let heard = |id: NodeId| self.learning.heard(id);

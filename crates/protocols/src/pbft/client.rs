@@ -82,7 +82,9 @@ impl Pbft {
         let bytes = batch_bytes(&batch);
         let full = self.own.queue_bytes + bytes > self.options.backlog_bytes_max;
         // Decided proposals that no snapshot covers yet must stay bounded, too.
-        let swollen = self.decided_bytes > self.options.backlog_bytes_max.saturating_mul(4);
+        let reserve = self.snapshots.retention.map_or(0, |retention| retention.bytes);
+        let swollen =
+            self.decided_bytes.saturating_sub(reserve) > self.options.backlog_bytes_max.saturating_mul(4);
         if full && !self.own.queue.is_empty() || swollen {
             return out.refuse(batch, Refusal::Busy);
         }

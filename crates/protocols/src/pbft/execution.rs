@@ -82,9 +82,11 @@ impl Pbft {
         let Some((covered, proven)) = self.snapshots.covered() else { return };
         // Until the snapshot has a proof and can be sent, more is kept.
         let budget = self.options.log_bytes_max.saturating_mul(if proven { 1 } else { 4 });
+        let needed = self.snapshots.retention.map(|kept| (kept.after, kept.bytes.max(budget)));
         while self.decided_bytes > budget
             && let Some(entry) = self.decided.first_entry()
             && *entry.key() <= covered.min(self.head.point.at)
+            && needed.is_none_or(|(after, bytes)| *entry.key() <= after || self.decided_bytes > bytes)
         {
             self.decided_bytes -= entry.remove().bytes();
         }

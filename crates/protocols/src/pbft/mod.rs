@@ -219,6 +219,10 @@ impl Protocol for Pbft {
         self.write_checkpoint(records);
     }
 
+    fn retain(&mut self, retention: Option<synod_core::Retention>) {
+        self.snapshots.retention = retention;
+    }
+
     fn status(&self) -> Status {
         let is_primary = self.is_primary();
         let last = self.slots.keys().next_back().copied().unwrap_or_default();

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use sha2::{Digest as _, Sha256};
-use synod_core::{Index, NodeId, Output, SnapshotRef};
+use synod_core::{Index, NodeId, Output, Retention, SnapshotRef};
 
 use super::keys::{Digest, Signature, Subject};
 use super::message::{Base, Message, Record, Sealed};
@@ -48,6 +48,8 @@ pub(super) struct Snapshots {
     saved: Option<Saved>,
     /// The snapshot found at the start, until the protocol's part of its state is known.
     found: Option<SnapshotRef>,
+    /// What peers need after the snapshots that they were sent.
+    pub(super) retention: Option<Retention>,
     attested: BTreeMap<Index, BTreeMap<NodeId, (Digest, Signature)>>,
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use synod_core::{Index, Members, Output};
 
 use super::message::Position;
-use super::{Message, Part, Raft, Record};
+use super::{Message, Raft, Record};
 use crate::flow::{Compacting, SnapshotEnd, compacts};
 use crate::opening::Installed;
 
@@ -41,10 +41,6 @@ impl Compacting for Raft {
     fn covered(&self, at: Index) -> Option<Covered> {
         let term = self.log.term_at(at).filter(|_| at <= self.commit)?;
         Some(Covered { last: Position { index: at, term }, members: self.members_for_snapshot(at) })
-    }
-
-    fn is_awaited(&self) -> bool {
-        matches!(&self.part, Part::Leader(leading) if leading.sends_snapshots())
     }
 }
 

@@ -53,8 +53,7 @@ impl Raft {
             return None;
         }
         let before = self.log.configurations().at(at.previous());
-        let was_single = !before.is_joint() && before.voters.len() == 1 && before.voters.contains(&self.id);
-        was_single.then_some(at)
+        before.is_only_voter(self.id).then_some(at)
     }
 
     /// Leaves a joint configuration that is committed.

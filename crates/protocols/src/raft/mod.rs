@@ -52,7 +52,7 @@ mod recovery;
 mod replication;
 mod wire;
 
-use synod_core::{Index, Lsn, NodeId, Output, Protocol, Rng, Status, Time};
+use synod_core::{Index, Lsn, Members, NodeId, Output, Protocol, Rng, Status, Time};
 
 use crate::flow::{
     Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _, Leadership,
@@ -135,6 +135,10 @@ impl Protocol for Raft {
             Part::Candidate(_) | Part::PreCandidate(_) => true,
             Part::Follower => false,
         }
+    }
+
+    fn members_in_force(&self) -> Members {
+        self.members_at(self.commit).clone()
     }
 
     fn status(&self) -> Status {

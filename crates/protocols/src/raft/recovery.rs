@@ -119,6 +119,9 @@ impl Raft {
             let soon = raft.rng.span(std::time::Duration::ZERO, raft.options.heartbeat);
             raft.election_due = raft.election_due.min(now + soon);
         }
+        if raft.log.members().is_only_voter(raft.id) && raft.heard_leader.is_none() {
+            raft.election_due = raft.election_due.min(now + raft.options.heartbeat);
+        }
         raft.settle_snapshot();
         raft
     }

@@ -19,7 +19,7 @@ use synod_core::{
     SnapshotRef, Time, Wire,
 };
 use synod_protocols::raft::{Message, Raft, Record};
-use synod_replica::{CompactionPolicy, Limits, Packet, Piece, Replica, World};
+use synod_replica::{CompactionPolicy, Io, Limits, Packet, Piece, Replica, World};
 
 use chain::{Chain, FrozenChain};
 pub(crate) use weather::{Weather, drawn};
@@ -113,7 +113,7 @@ struct Outside<'a> {
     changes: u64,
 }
 
-impl World<Raft, Chain> for Outside<'_> {
+impl Io<Raft, Chain> for Outside<'_> {
     fn persist(&mut self, records: &mut Vec<Record>, upto: Lsn) {
         // Encoded and decoded, as on a real disk.
         let decoded =
@@ -143,6 +143,20 @@ impl World<Raft, Chain> for Outside<'_> {
         self.sent.push((to, packet));
     }
 
+    fn save(&mut self, at: Index, frozen: FrozenChain) {
+        self.writes.push_back(Write::Save(at, frozen));
+    }
+
+    fn stage(&mut self, piece: Piece) {
+        self.writes.push_back(Write::Stage(piece));
+    }
+}
+
+impl World<Raft, Chain> for Outside<'_> {
+    fn io(&mut self) -> &mut impl Io<Raft, Chain> {
+        self
+    }
+
     fn reply(&mut self, _id: CommandId, _reply: ()) {
         self.replies += 1;
     }
@@ -161,14 +175,6 @@ impl World<Raft, Chain> for Outside<'_> {
 
     fn members(&mut self, _at: Index, _members: &Members) {
         self.changes += 1;
-    }
-
-    fn save(&mut self, at: Index, frozen: FrozenChain) {
-        self.writes.push_back(Write::Save(at, frozen));
-    }
-
-    fn stage(&mut self, piece: Piece) {
-        self.writes.push_back(Write::Stage(piece));
     }
 }
 

@@ -14,11 +14,14 @@ use synod_core::{
 
 use self::snapshots::Snapshots;
 use crate::compaction::CompactionPolicy;
+use crate::halt::Halt;
 use crate::history::History;
 use crate::mutants::Mutant;
 use crate::opening::{self, Opener, Opening};
 use crate::reads::Reads;
-use crate::world::{Packet, World};
+use crate::transfer::TransferLimits;
+use crate::unsynced::Unsynced;
+use crate::world::{Io, Packet, World};
 
 /// The limits of a replica.
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +37,15 @@ pub struct Limits {
     pub applies_max: usize,
     /// When snapshots are taken.
     pub compaction: CompactionPolicy,
+    /// The memory that writes may hold while they wait for the disk. Beyond it, the replica ignores its peers and
+    /// refuses commands until the disk has caught up.
+    pub unsynced_bytes_max: usize,
+    /// How snapshots are sent to peers.
+    pub transfer: TransferLimits,
 }
+
+/// Bytes of writes that wait for the disk; a member with more accepts nothing new until the disk has caught up.
+const DISK_QUEUE_BYTES_MAX: usize = 128 << 20;
 
 impl Default for Limits {
     fn default() -> Self {
@@ -44,6 +55,8 @@ impl Default for Limits {
             pending_max: 100_000,
             applies_max: 8192,
             compaction: CompactionPolicy::default(),
+            unsynced_bytes_max: DISK_QUEUE_BYTES_MAX,
+            transfer: TransferLimits::default(),
         }
     }
 }
@@ -51,16 +64,6 @@ impl Default for Limits {
 /// How much of [`Limits::applies_max`] a batch uses.
 fn work_in(batch: &Batch) -> usize {
     batch.len().max(batch_bytes(batch) >> 10).max(1)
-}
-
-/// A snapshot could not be restored: the replica must stop.
-#[derive(Debug, thiserror::Error)]
-#[error("the snapshot at {at} cannot be restored: {source}")]
-pub struct RestoreFailed {
-    /// The snapshot's last delivery.
-    pub at: Index,
-    /// What went wrong.
-    pub source: std::io::Error,
 }
 
 /// A replica: a protocol, a state machine and the effects in between.
@@ -76,6 +79,7 @@ pub struct Replica<P: Protocol, M: Machine> {
     /// Messages whose records are not durable yet.
     awaiting: Awaiting<(NodeId, P::Message)>,
     durable: Lsn,
+    unsynced: Unsynced,
     pending: Vec<Command>,
     /// Commands to propose only while this replica leads.
     pending_as_leader: Vec<Command>,
@@ -105,11 +109,11 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         found: Recovered<P::Record>,
         mut machine: M,
         clock: impl FnOnce() -> Time,
-    ) -> Result<Self, RestoreFailed> {
+    ) -> Result<Self, Halt> {
         let mut out = Output::default();
         let snapshot = found.snapshot.clone();
         if let Some(snapshot) = &snapshot {
-            machine.restore(snapshot).map_err(|source| RestoreFailed { at: snapshot.at, source })?;
+            machine.restore(snapshot).map_err(|source| Halt::Restore { at: snapshot.at, source })?;
         }
         let protocol = P::open(config, found, clock(), &mut out);
         let applied = snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.at);
@@ -122,6 +126,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             out,
             awaiting: Awaiting::default(),
             durable: Lsn::ZERO,
+            unsynced: Unsynced::default(),
             pending: Vec::new(),
             pending_as_leader: Vec::new(),
             reads: Reads::default(),
@@ -131,7 +136,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             opener: Opener::new(),
             is_new: true,
             // The seed differs between incarnations, and so do the IDs of transfers.
-            snapshots: Snapshots::new(limits.compaction, snapshot, config.seed),
+            snapshots: Snapshots::new(&limits, snapshot, config.seed),
             is_behind: false,
         })
     }
@@ -175,6 +180,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// Processes a packet from a peer; the transport has authenticated `from`.
     pub fn receive(&mut self, now: Time, from: NodeId, packet: Packet<P::Message>) {
         match packet {
+            // Protocols tolerate loss, and send again what matters.
+            Packet::Protocol(_) if self.is_saturated() => {}
             Packet::Protocol(message) => self.step(now, Input::Message { from, message }),
             packet => self.on_snapshot_packet(now, from, packet),
         }
@@ -185,6 +192,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         assert!(upto <= self.out.written(), "the disk cannot be ahead of what was written");
         if upto > self.durable {
             self.durable = upto;
+            self.unsynced.release(upto);
             self.step(now, Input::Durable(upto));
         }
     }
@@ -221,7 +229,19 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// Whether a message or a decision waits for the disk. If so, call [`Replica::durable`] without delay;
     /// otherwise it may wait until the next input.
     pub fn awaits_disk(&self) -> bool {
-        !self.awaiting.is_empty() || self.protocol.awaits_disk()
+        !self.awaiting.is_empty() || self.protocol.awaits_disk() || self.is_saturated()
+    }
+
+    /// Whether so much waits for the disk that the replica accepts nothing new.
+    pub fn is_saturated(&self) -> bool {
+        self.unsynced.bytes() > self.limits.unsynced_bytes_max && !Mutant::QueuesForTheDisk.is_on()
+    }
+
+    /// Counts memory that stays in use until everything written so far is durable.
+    fn hold(&mut self, bytes: usize) {
+        if self.out.written() > self.durable {
+            self.unsynced.add(self.out.written(), bytes);
+        }
     }
 
     /// Whether clients may be served. Once open, a replica stays open.
@@ -242,8 +262,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// Sends all effects that have gathered, as one group.
     ///
     /// # Errors
-    /// If a snapshot cannot be restored; the replica is then unusable.
-    pub fn flush<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> Result<(), RestoreFailed> {
+    /// If a snapshot cannot be restored or a command is unknown; the replica is then unusable.
+    pub fn flush<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
         self.propose_pending(now);
         if self.opener.asks(now) {
             self.reads.ask(opening::FENCE);
@@ -256,7 +276,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let before = self.applied;
         self.apply_backlog(now, world)?;
         if self.applied > before && self.history.is_none() {
-            world.applied(self.applied, self.out.written());
+            world.io().applied(self.applied, self.out.written());
         }
         let upto = if Mutant::ReadsBeforeApplied.is_on() { Index(u64::MAX) } else { self.applied };
         for read in self.reads.readable(upto) {
@@ -318,7 +338,14 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     fn propose_pending(&mut self, now: Time) {
-        let pending = std::mem::take(&mut self.pending);
+        let mut pending = std::mem::take(&mut self.pending);
+        if self.is_saturated() {
+            pending.append(&mut self.pending_as_leader);
+            if !pending.is_empty() {
+                self.out.refuse(pending.into(), Refusal::Busy);
+            }
+            return;
+        }
         self.in_batches(pending, |replica, batch| replica.step(now, Input::Propose(batch)));
         if self.pending_as_leader.is_empty() {
             return;
@@ -357,6 +384,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// Drains the lanes: records first, then the messages that wait for nothing, then those whose records were
     /// durable already.
     fn let_out<W: World<P, M>>(&mut self, now: Time, world: &mut W) {
+        self.hold(self.out.records.len() * Unsynced::RECORD_BYTES);
         self.write_records(world);
         debug_assert!(self.out.records.is_empty(), "the world takes every record");
 
@@ -365,14 +393,16 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             let (to, message) = (outbound.to, outbound.message);
             debug_assert_ne!(to, self.id, "a replica does not talk to itself");
             match outbound.patience {
-                Patience::Early => world.send(to, Packet::Protocol(message)),
-                Patience::Leisure => world.send_at_leisure(to, Packet::Protocol(message)),
+                Patience::Early => world.io().send(to, Packet::Protocol(message)),
+                Patience::Leisure => world.io().send_at_leisure(to, Packet::Protocol(message)),
                 Patience::Durable(_) if Mutant::PromisesEarly.is_on() => {
-                    world.send(to, Packet::Protocol(message));
+                    world.io().send(to, Packet::Protocol(message));
                 }
-                Patience::Durable(mark) if mark <= self.durable => world.send(to, Packet::Protocol(message)),
+                Patience::Durable(mark) if mark <= self.durable => {
+                    world.io().send(to, Packet::Protocol(message))
+                }
                 Patience::Durable(mark) => {
-                    if let Err(message) = world.send_when_durable(to, message) {
+                    if let Err(message) = world.io().send_when_durable(to, message) {
                         self.awaiting.push(mark, (to, message));
                     }
                 }
@@ -383,23 +413,25 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             }
         }
         while let Some((to, message)) = self.awaiting.pop(self.durable) {
-            world.send(to, Packet::Protocol(message));
+            world.io().send(to, Packet::Protocol(message));
         }
         for piece in self.snapshots.pieces.drain(..) {
-            world.stage(piece);
+            self.snapshots.unstaged += 1;
+            world.io().stage(piece);
         }
         for (to, packet) in self.snapshots.packets.drain(..) {
-            world.send(to, packet);
+            world.io().send(to, packet);
         }
-        undeliverable.extend(self.snapshots.transfers.pump(now, |to, packet| world.send(to, packet)));
-        world.dispatch();
+        undeliverable.extend(self.snapshots.transfers.pump(now, |to, packet| world.io().send(to, packet)));
+        world.io().dispatch();
+        self.retain_for_peers(now);
         for peer in undeliverable {
             self.protocol.step(now, Input::TransferFailed(peer), &mut self.out);
         }
         self.backlog.extend(self.out.deliveries.drain(..));
         self.snapshots.is_wanted |= std::mem::take(&mut self.out.snapshot_wanted);
         for note in self.out.notes.drain(..) {
-            world.note(note);
+            world.io().note(note);
         }
         for answer in self.out.answers.drain(..) {
             match answer {
@@ -424,7 +456,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         }
     }
 
-    fn apply_backlog<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> Result<(), RestoreFailed> {
+    fn apply_backlog<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
         // Everything from the replica's own disk is applied in the first flush, so that clients never see an
         // older state again.
         let is_new = std::mem::take(&mut self.is_new);
@@ -435,7 +467,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             match delivery {
                 Delivery::Batch { at, batch } => {
                     self.advance(at);
-                    self.apply(at, &batch, world);
+                    self.apply(at, &batch, world)?;
                     self.remember(at, &batch);
                     budget = budget.saturating_sub(work_in(&batch));
                 }
@@ -446,7 +478,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                 }
                 Delivery::Restore(snapshot) => {
                     let at = snapshot.at;
-                    self.machine.restore(&snapshot).map_err(|source| RestoreFailed { at, source })?;
+                    self.machine.restore(&snapshot).map_err(|source| Halt::Restore { at, source })?;
                     self.applied = at;
                     self.is_behind = false;
                     if let Some(history) = &mut self.history {
@@ -478,20 +510,40 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         self.applied = at;
     }
 
-    fn apply<W: World<P, M>>(&mut self, at: Index, batch: &Batch, world: &mut W) {
-        self.snapshots.growth.applied(batch, M::is_one_write);
+    fn apply<W: World<P, M>>(&mut self, at: Index, batch: &Batch, world: &mut W) -> Result<(), Halt> {
+        self.count(batch);
         for commands in batch.chunks(EXPECTED) {
             self.machine.expect(commands);
             for command in commands {
                 let waits = command.id.origin == self.id
                     && !self.history.as_mut().is_some_and(|history| history.was_answered(command.id));
+                let audience = if waits { Audience::Client } else { Audience::None };
+                let reply = self.machine.apply(at, command, audience);
+                self.check_known(at, &reply)?;
                 if waits {
-                    let reply = self.machine.apply(at, command, Audience::Client);
                     world.reply(command.id, reply);
-                } else {
-                    self.machine.apply(at, command, Audience::None);
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Counts a batch that is about to be applied. The protocol may drop it now, while its record still holds it.
+    fn count(&mut self, batch: &Batch) {
+        let bytes = self.snapshots.growth.applied(batch, M::is_one_write);
+        self.hold(bytes);
+    }
+
+    /// Where peers may lie, or anybody may mine a block, one of them could stop all others with a command that nobody
+    /// knows. There it is refused like an invalid one.
+    fn check_known(&self, at: Index, reply: &M::Reply) -> Result<(), Halt> {
+        match M::is_unknown(reply)
+            && P::PEERS_ARE_HONEST
+            && self.history.is_none()
+            && !Mutant::SkipsUnknownCommands.is_on()
+        {
+            true => Err(Halt::UnknownCommand { at }),
+            false => Ok(()),
         }
     }
 }

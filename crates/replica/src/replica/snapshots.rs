@@ -6,12 +6,14 @@ use synod_core::{
     Delivery, Index, Input, Lsn, Machine, NodeId, Protocol, SnapshotPlaces, SnapshotRef, Special, Time,
 };
 
-use super::Replica;
+use super::{Limits, Replica};
 use crate::bases::Bases;
-use crate::compaction::{CompactionPolicy, Growth};
+use crate::compaction::Growth;
+use crate::incoming::{ChunkAction, Incoming};
 use crate::mutants::Mutant;
-use crate::transfer::{ChunkAction, Incoming, Transfers};
-use crate::world::{Packet, Piece, TransferId, World};
+use crate::retention::Latecomers;
+use crate::transfer::{Transfers, WINDOW_CHUNKS};
+use crate::world::{Io, Packet, Piece, TransferId, World};
 
 /// The delay before a failed snapshot is tried again: short enough to use freed disk space soon, long enough
 /// not to burden a full disk.
@@ -34,7 +36,10 @@ pub(super) struct Snapshots<P: Protocol> {
     /// The checkpoint that was begun when the snapshot was taken: its position and its records.
     ahead: Option<(Index, Vec<P::Record>)>,
     pub(super) transfers: Transfers<P::Message>,
+    latecomers: Latecomers,
     incoming: Incoming<P::Message>,
+    /// The number of pieces that the disk has been given and has not finished.
+    pub(super) unstaged: usize,
     /// Packets of transfers that leave with the next flush.
     pub(super) packets: Vec<(NodeId, Packet<P::Message>)>,
     pub(super) pieces: Vec<Piece>,
@@ -43,11 +48,11 @@ pub(super) struct Snapshots<P: Protocol> {
 impl<P: Protocol> Snapshots<P> {
     /// `first_transfer` keeps the transfer IDs of two incarnations apart.
     pub(super) fn new(
-        policy: CompactionPolicy,
+        limits: &Limits,
         found: Option<SnapshotRef>,
         first_transfer: TransferId,
     ) -> Snapshots<P> {
-        let mut growth = Growth::new(policy);
+        let mut growth = Growth::new(limits.compaction);
         if let Some(snapshot) = &found {
             growth.restart(snapshot.at);
             growth.measured(snapshot.bytes);
@@ -62,8 +67,10 @@ impl<P: Protocol> Snapshots<P> {
             is_wanted: false,
             checkpoint_due: false,
             ahead: None,
-            transfers: Transfers::new(first_transfer),
-            incoming: Incoming::new(),
+            transfers: Transfers::new(limits.transfer, first_transfer),
+            latecomers: Latecomers::new(limits.transfer.patience),
+            incoming: Incoming::new(limits.transfer.patience),
+            unstaged: 0,
             packets: Vec::new(),
             pieces: Vec::new(),
         }
@@ -82,9 +89,12 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             Packet::Chunk(chunk) if self.is_taken(chunk.at) => {
                 self.snapshots.packets.push((from, Packet::Rejected { transfer: chunk.transfer }));
             }
+            // The disk is far behind: the sender tries again.
+            Packet::Chunk(_) if self.snapshots.unstaged as u64 >= 2 * WINDOW_CHUNKS => {}
             Packet::Chunk(chunk) => {
                 let transfer = chunk.transfer;
-                match self.snapshots.incoming.on_chunk(now, from, chunk) {
+                let is_leader = || P::PEERS_ARE_HONEST && self.protocol.status().leader == Some(from);
+                match self.snapshots.incoming.on_chunk(now, from, chunk, is_leader) {
                     ChunkAction::Stage(piece) => self.snapshots.pieces.push(piece),
                     ChunkAction::Tell { upto } => {
                         self.snapshots.packets.push((from, Packet::Held { transfer, upto }))
@@ -93,16 +103,22 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                 }
             }
             Packet::Held { transfer, upto } => self.snapshots.transfers.on_held(now, from, transfer, upto),
-            Packet::Arrived { transfer } => {
-                self.snapshots.transfers.end(from, transfer);
-            }
-            Packet::Rejected { transfer } => {
-                if self.snapshots.transfers.end(from, transfer) {
-                    self.step(now, Input::TransferFailed(from));
-                }
-            }
+            Packet::Arrived { transfer } => self.snapshots.transfers.on_arrived(now, from, transfer),
+            Packet::Rejected { transfer } => self.snapshots.transfers.on_rejected(now, from, transfer),
             Packet::Protocol(_) => {}
         }
+    }
+
+    /// Tells the protocol which entries the receivers of snapshots still need.
+    pub(super) fn retain_for_peers(&mut self, now: Time) {
+        let Snapshots { transfers, latecomers, .. } = &mut self.snapshots;
+        if latecomers.is_empty() && transfers.in_progress().next().is_none()
+            || Mutant::DropsLogBehindTransfer.is_on()
+        {
+            return;
+        }
+        let retention = latecomers.update(now, transfers.in_progress(), || self.protocol.status());
+        self.protocol.retain(retention);
     }
 
     /// Whether the log stands, or may stand after a crash, on a snapshot at this position that may hold another
@@ -142,14 +158,14 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         !P::HAS_ONE_ORDER && self.snapshots.incoming.position() == Some(at)
     }
 
-    /// The checkpoint requested by [`World::checkpoint`] is durable: the log now stands on the snapshot at
+    /// The checkpoint requested by [`Io::checkpoint`] is durable: the log now stands on the snapshot at
     /// `at`, and every record up to `upto` is durable.
     pub fn checkpointed(&mut self, now: Time, at: Index, upto: Lsn) {
         self.snapshots.bases.finished(at);
         self.durable(now, upto);
     }
 
-    /// The snapshot requested by [`World::save`] is durable.
+    /// The snapshot requested by [`Io::save`] is durable.
     pub fn saved(&mut self, now: Time, snapshot: SnapshotRef) {
         self.snapshots.writing = None;
         self.snapshots.write_again_at = None;
@@ -172,11 +188,13 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// The disk has taken everything before `upto` of a peer's snapshot.
     pub fn staged(&mut self, from: NodeId, transfer: TransferId, upto: u64) {
+        self.snapshots.unstaged = self.snapshots.unstaged.saturating_sub(1);
         self.snapshots.packets.push((from, Packet::Held { transfer, upto }));
     }
 
     /// A peer's snapshot is complete, verified and saved under its own name.
     pub fn installed(&mut self, now: Time, from: NodeId, transfer: TransferId, snapshot: SnapshotRef) {
+        self.snapshots.unstaged = self.snapshots.unstaged.saturating_sub(1);
         self.snapshots.packets.push((from, Packet::Arrived { transfer }));
         if let Some(message) = self.snapshots.incoming.finish(from, transfer) {
             self.step(now, Input::Installed { from, message, snapshot });
@@ -185,6 +203,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// A peer's snapshot could not be written, or its checksum does not match.
     pub fn stage_failed(&mut self, from: NodeId, transfer: TransferId) {
+        self.snapshots.unstaged = self.snapshots.unstaged.saturating_sub(1);
         self.snapshots.incoming.abandon(from, transfer);
         self.snapshots.packets.push((from, Packet::Rejected { transfer }));
     }
@@ -214,10 +233,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         match (due, ahead) {
             (Some(snapshot), Some((_, records))) => {
                 if !self.out.records.is_empty() {
-                    world.persist(&mut self.out.records, upto);
+                    world.io().persist(&mut self.out.records, upto);
                 }
                 self.snapshots.bases.begun(snapshot.at);
-                world.finish_checkpoint(snapshot, records);
+                world.io().finish_checkpoint(snapshot, records);
             }
             (Some(snapshot), None) => {
                 // The checkpoint covers records that have not reached the log yet.
@@ -228,9 +247,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                     records.pop();
                 }
                 self.snapshots.bases.begun(snapshot.at);
-                world.checkpoint(snapshot, records, upto);
+                world.io().checkpoint(snapshot, records, upto);
             }
-            (None, _) if !self.out.records.is_empty() => world.persist(&mut self.out.records, upto),
+            (None, _) if !self.out.records.is_empty() => world.io().persist(&mut self.out.records, upto),
             (None, _) => {}
         }
     }
@@ -290,8 +309,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let at = if Mutant::SnapshotBehindItself.is_on() && at.0 > 1 { at.previous() } else { at };
         self.step(now, Input::Freezing(at));
         let mut records = Vec::new();
-        self.snapshots.ahead = (self.protocol.checkpoint_ahead(&mut records) && world.begin_checkpoint())
-            .then(|| {
+        self.snapshots.ahead =
+            (self.protocol.checkpoint_ahead(&mut records) && world.io().begin_checkpoint()).then(|| {
                 self.protocol.checkpoint_begun();
                 if Mutant::CheckpointForgets.is_on() {
                     records.pop();
@@ -302,6 +321,6 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             None => self.machine.freeze(),
             Some(history) => history.forget_before(at),
         };
-        world.save(at, frozen);
+        world.io().save(at, frozen);
     }
 }

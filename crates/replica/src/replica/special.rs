@@ -5,8 +5,9 @@ use synod_core::{
     Audience, Batch, Delivery, Index, Machine, Protocol, Refusal, Special, Stamp, Stamped, Time,
 };
 
-use super::{Replica, RestoreFailed, refuse_read, work_in};
-use crate::world::World;
+use super::{Replica, refuse_read, work_in};
+use crate::halt::Halt;
+use crate::world::{Io, World};
 
 impl<P: Protocol, M: Machine> Replica<P, M> {
     /// Applies one delivery and returns its cost, or `None` if it must wait and was put back.
@@ -15,7 +16,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         special: Special,
         now: Time,
         world: &mut W,
-    ) -> Result<Option<usize>, RestoreFailed> {
+    ) -> Result<Option<usize>, Halt> {
         let mut work = 0;
         match special {
             // The log has started anew; the machine follows with the restore.
@@ -25,7 +26,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                 self.machine.stamped(&stamp);
                 match body {
                     Stamped::Batch(batch) => {
-                        self.apply_stamped(at, stamp, &batch, world);
+                        self.apply_stamped(at, stamp, &batch, world)?;
                         work = work_in(&batch);
                     }
                     Stamped::Members(members) => world.members(at, &members),
@@ -37,15 +38,15 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                 return Ok(None);
             }
             Special::Merge { at, snapshot } => {
-                let (frozen_at, failed) = (snapshot.at, |source| RestoreFailed { at: snapshot.at, source });
+                let (frozen_at, failed) = (snapshot.at, |source| Halt::Restore { at: snapshot.at, source });
                 debug_assert!(at > self.applied && at > frozen_at, "a merged state holds more than either");
                 let merged = self.machine.merge(&snapshot, at).map_err(failed)?;
                 self.snapshots.writing = Some(at);
-                world.save(at, merged);
+                world.io().save(at, merged);
             }
             Special::Replace(snapshot) => {
                 let at = snapshot.at;
-                self.machine.restore(&snapshot).map_err(|source| RestoreFailed { at, source })?;
+                self.machine.restore(&snapshot).map_err(|source| Halt::Restore { at, source })?;
                 self.machine.taken_back();
                 self.applied = at;
                 // The deliveries that they were to see were undone.
@@ -67,10 +68,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     /// Undoes every delivery after `at`.
-    fn rewind(&mut self, at: Index) -> Result<(), RestoreFailed> {
+    fn rewind(&mut self, at: Index) -> Result<(), Halt> {
         let history = self.history.as_mut().expect("who rewinds says what is settled");
         let (from, view, again) = history.rewind(at, self.id);
-        self.machine.rewind(from, view).map_err(|source| RestoreFailed { at: from, source })?;
+        self.machine.rewind(from, view).map_err(|source| Halt::Restore { at: from, source })?;
         self.machine.taken_back();
         let mut place = from;
         for batch in again {
@@ -83,16 +84,23 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         Ok(())
     }
 
-    fn apply_stamped<W: World<P, M>>(&mut self, at: Index, stamp: Stamp, batch: &Batch, world: &mut W) {
-        self.snapshots.growth.applied(batch, M::is_one_write);
+    fn apply_stamped<W: World<P, M>>(
+        &mut self,
+        at: Index,
+        stamp: Stamp,
+        batch: &Batch,
+        world: &mut W,
+    ) -> Result<(), Halt> {
+        self.count(batch);
         for (place, command) in batch.iter().enumerate() {
-            let stamp = stamp.of_command(place);
-            if command.id.origin == self.id {
-                let reply = self.machine.apply_stamped(at, &stamp, command, Audience::Client);
+            let waits = command.id.origin == self.id;
+            let audience = if waits { Audience::Client } else { Audience::None };
+            let reply = self.machine.apply_stamped(at, &stamp.of_command(place), command, audience);
+            self.check_known(at, &reply)?;
+            if waits {
                 world.reply(command.id, reply);
-            } else {
-                self.machine.apply_stamped(at, &stamp, command, Audience::None);
             }
         }
+        Ok(())
     }
 }

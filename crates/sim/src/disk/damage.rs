@@ -11,6 +11,8 @@ pub enum Damage {
     Misdirected,
     /// A sector reverts to its earlier content (zeros): an acknowledged write was lost.
     Stale,
+    /// The last pages of the log read as zeros.
+    ZeroedEnd,
     /// Everything is lost.
     Wiped,
 }
@@ -33,7 +35,10 @@ impl State {
         if holding.is_empty() {
             return None;
         }
-        let (name, inode) = holding[rng.below(holding.len() as u64) as usize];
+        let (name, inode) = match damage {
+            Damage::ZeroedEnd => *holding.iter().rfind(|(name, _)| name.starts_with("log-"))?,
+            _ => holding[rng.below(holding.len() as u64) as usize],
+        };
         let name = name.clone();
         let file = files.get_mut(&inode)?;
         // Preallocated room is all zeros, where damage is rarely noticed.
@@ -55,6 +60,11 @@ impl State {
                 let room = content.len().min(file.durable.len() - other);
                 file.durable.put(other, &content[..room]);
                 format!("the sector at {sector} of {name} was written at {other}")
+            }
+            Damage::ZeroedEnd => {
+                let from = sector.max(SECTOR).min(used);
+                file.durable.put(from, &vec![0; used - from]);
+                format!("{name} reads as zeros from {from} on")
             }
             Damage::Stale | Damage::Wiped => {
                 file.durable.put(sector, &zeros);

@@ -129,8 +129,13 @@ impl Ledger {
         self.known.contains(&id)
     }
 
-    /// A client submits command number `id.number`, which continues the numbers of its origin.
+    /// A member proposes a command: a refused one again, or a new one that continues the numbers of its origin.
     pub fn submit(&mut self, id: CommandId, payload: u64) {
+        if let Some(known) = self.submitted(id) {
+            assert_eq!(known.fate, Fate::Refused, "{id:?} is proposed again without a refusal");
+            known.fate = Fate::Open;
+            return;
+        }
         let numbers = self.submitted.entry(id.origin).or_default();
         assert_eq!(numbers.len() as u64 + 1, id.number, "commands are numbered without gaps");
         numbers.push(Submitted { payload, fate: Fate::Open, acknowledged: false, seen: None });
@@ -159,6 +164,11 @@ impl Ledger {
 
     fn submitted(&mut self, id: CommandId) -> Option<&mut Submitted> {
         self.submitted.get_mut(&id.origin)?.get_mut(usize::try_from(id.number).ok()?.checked_sub(1)?)
+    }
+
+    /// Whether the last attempt at a command was refused.
+    pub fn is_refused(&mut self, id: CommandId) -> bool {
+        self.submitted(id).is_some_and(|submitted| submitted.fate == Fate::Refused)
     }
 
     /// A replica reports that a command was not decided and never will be.

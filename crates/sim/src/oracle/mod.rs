@@ -13,6 +13,9 @@
 //! | one leader per term, log matching, leader completeness | [`leaders`] (Raft, figure 3) |
 //! | the promised consistency level | [`history`]: the clients' records, verified by the checker |
 //! | (the same, as a file) | [`lines`] |
+//! | membership | a removed member never returns, and is told; every member has an address of its own |
+//! | bounded memory | a member queues only so much for its disk |
+//! | a member catches up; a leader outlasts a short pause | the trials of [`world`](crate::world) |
 //! | termination | the liveness phase of [`world`](crate::world) |
 
 pub mod history;

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::frames::{EFFECTS_MAX, Explained, Frame, Network, Node, Packet, compared, draw, short};
 use super::picture::Shown;
 use super::whys::Whys;
-use crate::packet::{kind_of, show_packet};
+use crate::packet::{kind_of, show_envelope};
 use crate::report;
 use crate::seed;
 use crate::swarm::{RunOptions, RunOptionsError};
@@ -154,7 +154,7 @@ fn node<S: Shown>(still: &Still<'_, S>) -> Node {
 }
 
 fn packet<M: std::fmt::Debug>(packet: &UnderWay<M>) -> Packet {
-    let text = packet.packet.as_ref().map_or_else(|| "Damaged".to_owned(), show_packet);
+    let text = packet.packet.as_ref().map_or_else(|| "Damaged".to_owned(), show_envelope);
     Packet::new(packet.flight, [packet.from, packet.to], &text)
 }
 

@@ -8,7 +8,7 @@ use synod_core::{
     CommandId, Config, Frozen, Index, Lsn, Members, NodeId, Order, Protocol, ReadId, Recovered, Refusal,
     SnapshotRef, Time,
 };
-use synod_replica::{CompactionPolicy, Limits, Packet, Piece, Replica, World};
+use synod_replica::{CompactionPolicy, Io, Limits, Packet, Piece, Replica, World};
 
 use super::lies::Liars;
 use crate::packet::show_packet;
@@ -339,7 +339,7 @@ impl<P: Protocol> ScriptWorld<'_, P> {
     }
 }
 
-impl<P: Protocol> World<P, Tally> for ScriptWorld<'_, P> {
+impl<P: Protocol> Io<P, Tally> for ScriptWorld<'_, P> {
     fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn) {
         for record in &*records {
             self.says(format_args!("records {record:?}"));
@@ -363,6 +363,25 @@ impl<P: Protocol> World<P, Tally> for ScriptWorld<'_, P> {
         self.flights.push_back(Flight { from, to, packet, number, not_before, truth });
     }
 
+    fn note(&mut self, text: String) {
+        self.says(format_args!("notes: {text}"));
+    }
+
+    fn save(&mut self, at: Index, frozen: Tally) {
+        self.says(format_args!("freezes at {at:?}"));
+        self.disk.writes.push_back(DiskWrite::Save(SnapshotRef::in_memory(at, frozen.into_bytes().into())));
+    }
+
+    fn stage(&mut self, piece: Piece) {
+        self.disk.writes.push_back(DiskWrite::Stage(piece));
+    }
+}
+
+impl<P: Protocol> World<P, Tally> for ScriptWorld<'_, P> {
+    fn io(&mut self) -> &mut impl Io<P, Tally> {
+        self
+    }
+
     fn reply(&mut self, id: CommandId, reply: u64) {
         self.says(format_args!("replies to {id:?}: {reply}"));
     }
@@ -383,21 +402,8 @@ impl<P: Protocol> World<P, Tally> for ScriptWorld<'_, P> {
         self.says(format_args!("declines: {reason:?}"));
     }
 
-    fn note(&mut self, text: String) {
-        self.says(format_args!("notes: {text}"));
-    }
-
     fn members(&mut self, at: Index, members: &Members) {
         self.says(format_args!("members at {at:?}: {}", show_members(members)));
-    }
-
-    fn save(&mut self, at: Index, frozen: Tally) {
-        self.says(format_args!("freezes at {at:?}"));
-        self.disk.writes.push_back(DiskWrite::Save(SnapshotRef::in_memory(at, frozen.into_bytes().into())));
-    }
-
-    fn stage(&mut self, piece: Piece) {
-        self.disk.writes.push_back(DiskWrite::Stage(piece));
     }
 }
 

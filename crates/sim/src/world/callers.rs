@@ -2,20 +2,16 @@
 
 use std::time::Duration;
 
-use synod_core::{Command, CommandId, NodeId, ReadId, Vector};
+use synod_core::{CommandId, NodeId, Vector};
+use synod_node::{MemberReply, MemberRequest};
 
+use super::outside::Answered;
 use super::{Calling, Event, World};
-use crate::client::{Clients, Ended, Record, Waiting};
+use crate::client::{Clients, Ended, Record};
 use crate::family::{Family, Reads, Sessions};
-use crate::machine::{Ask, Way, digest};
+use crate::machine::{Answer, Ask, Said};
 use crate::oracle::ledger::Judging;
 use crate::trace::What;
-
-/// A request of a client.
-pub(super) enum Request {
-    Read(ReadId),
-    Command(Command),
-}
 
 /// Two clients that become active after each election and send a few requests in a row: one writes to the new
 /// leader, one reads from the previous one. Stale reads of a deposed leader happen in these milliseconds, and
@@ -138,25 +134,13 @@ impl<F: Family> World<F> {
 
     /// What a replica has applied, without a total order.
     pub(super) fn vector_of(&self, id: NodeId) -> Option<&Vector> {
-        self.nodes[id.0 as usize - 1].running.as_ref()?.replica.machine().store.vector()
+        self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().store.vector()
     }
 
     pub(super) fn ask(&mut self, client: usize, id: NodeId, ask: Ask) {
         let now = self.now;
-        let node = self.node(id);
-        let waiting = match ask.way() {
-            Way::Fence => {
-                node.reads += 1;
-                Waiting::Read(id, ReadId(node.reads))
-            }
-            Way::Log => {
-                node.commands += 1;
-                Waiting::Command(CommandId { origin: id, number: node.commands })
-            }
-        };
-        let turn = self.clients.begin(client, now, id, ask, waiting);
-        self.recorder
-            .note(now, Some(id), || What::Client(format!("client {client} asks {ask:?} ({waiting:?})")));
+        let turn = self.clients.begin(client, now, id, ask);
+        self.recorder.note(now, Some(id), || What::Client(format!("client {client} asks {ask:?}")));
         let give_up = Event::GiveUp { client, turn };
         let patience = if self.is_loyal(client) || self.passers.has(client) {
             self.plan.election / 2
@@ -164,66 +148,83 @@ impl<F: Family> World<F> {
             self.plan.patience
         };
         self.events.push(now + patience.min(self.plan.patience), give_up);
-        let request = match waiting {
-            Waiting::Read(_, read) => Request::Read(read),
-            Waiting::Command(id) => {
-                let payload = ask.payload();
-                self.ledger.submit(id, digest(&payload));
-                if let Some(vector) = self.vector_of(id.origin).cloned() {
-                    self.ledger.submitted_after(id, &vector);
-                }
-                Request::Command(Command { id, payload })
-            }
-        };
         let life = self.node(id).life;
         match self.paused(id) {
             // It waits in the machine's memory until the process resumes, even if the client has given up by
             // then.
             Some(until) => {
-                let turn = super::turn_after_pause(until, super::Waits::Clients);
-                self.events.push(turn, Event::Reaches { node: id, life, client, request });
+                let at = super::turn_after_pause(until, super::Waits::Clients);
+                self.events.push(at, Event::Reaches { node: id, life, client, turn, ask });
             }
-            None => self.reach(id, life, client, &request),
+            None => self.reach(id, life, (client, turn), ask),
         }
     }
 
     /// A request arrives at the process, if that has not restarted since.
-    pub(super) fn reach(&mut self, id: NodeId, life: u64, client: usize, request: &Request) {
+    pub(super) fn reach(&mut self, id: NodeId, life: u64, ticket: (usize, u64), ask: Ask) {
         let node = self.node(id);
         if node.life != life || node.running.is_none() {
             return;
         }
-        match request {
-            Request::Read(read) if F::READS == Reads::Fenced => {
-                self.with(id, |replica, _| replica.read(*read));
+        match ask {
+            Ask::Get { .. } if F::READS == Reads::Fenced => {
+                self.with(id, |member, _| member.read(Some(ticket)))
             }
-            Request::Read(read) => self.serve(id, *read),
-            Request::Command(command) => {
-                let mut taken = Ok(());
-                self.with(id, |replica, _| taken = replica.submit(command.clone()));
-                if taken.is_err() {
-                    if let Err(broken) = self.ledger.refuse(command.id) {
-                        self.broken(broken);
-                    }
-                    if self.clients.waiting(Waiting::Command(command.id)) == Some(client) {
-                        self.ended(client, Ended::Refused);
-                    }
-                }
+            Ask::Get { .. } => self.serve(id, ticket),
+            Ask::KeepAlive { id: lease } => {
+                self.with(id, |member, now| member.request(now, MemberRequest::Renew(lease), Some(ticket)));
             }
+            _ => self.propose(id, ask, Some(ticket)),
+        }
+    }
+
+    /// Gives a command to a running member.
+    pub(super) fn propose(&mut self, id: NodeId, ask: Ask, ticket: super::outside::Ticket) {
+        let command = CommandId { origin: id, number: self.node(id).commands + 1 };
+        let seen = self.vector_of(id).cloned();
+        self.with(id, |member, now| member.propose(now, ask.payload(), (ticket, Some(command))));
+        if let Some(seen) = seen {
+            self.ledger.submitted_after(command, &seen);
         }
     }
 
     /// Serves a read from the present state.
-    pub(super) fn serve(&mut self, id: NodeId, read: ReadId) {
-        let Some(client) = self.clients.waiting(Waiting::Read(id, read)) else { return };
-        let Some((place, _)) = self.clients.clients[client].open else { return };
+    pub(super) fn serve(&mut self, id: NodeId, (client, turn): (usize, u64)) {
+        let Some(Ask::Get { key }) = self.clients.waiting(client, turn) else { return };
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
-        let ended = match self.clients.records[place].ask {
-            Ask::Get { key } => Ended::Said(running.replica.machine().get(key)),
-            Ask::KeepAlive { id: lease } => self.renew(id, lease),
-            _ => return,
+        self.ended(client, Ended::Said(running.replica().machine().get(key)));
+    }
+
+    /// Passes a member's answer to its client, if that still waits.
+    pub(super) fn answer(&mut self, id: NodeId, answered: Answered) {
+        let (ticket, ended) = match answered {
+            Answered::Written(ticket, command, Ok(said)) => {
+                command.into_iter().for_each(|command| self.ledger.acknowledge(command));
+                (ticket, Ended::Said(said))
+            }
+            Answered::Written(ticket, command, Err(_)) => {
+                let is_refused = command.is_some_and(|command| self.ledger.is_refused(command));
+                (ticket, if is_refused { Ended::Refused } else { Ended::Unknown })
+            }
+            Answered::Released(Some(ticket), Ok(())) => return self.serve(id, ticket),
+            Answered::Released(ticket, _) => (ticket, Ended::Refused),
+            Answered::Responded(None, outcome) => {
+                self.counts.changes_granted += u64::from(outcome == Ok(MemberReply::Changed));
+                return self.recorder.note(self.now, Some(id), || What::Note(format!("answers {outcome:?}")));
+            }
+            Answered::Responded(ticket, Ok(MemberReply::Lives { .. })) => {
+                let Some(running) = &self.node(id).running else { return };
+                let revision = running.replica().machine().store.revision();
+                (ticket, Ended::Said(Said { revision, answer: Answer::Done }))
+            }
+            Answered::Responded(ticket, Ok(_)) => (ticket, Ended::Refused),
+            Answered::Responded(ticket, Err(_)) => (ticket, Ended::Unknown),
         };
-        self.ended(client, ended);
+        if let Some((client, _)) =
+            ticket.filter(|(client, turn)| self.clients.waiting(*client, *turn).is_some())
+        {
+            self.ended(client, ended);
+        }
     }
 
     pub(super) fn ended(&mut self, client: usize, ended: Ended) {
@@ -271,8 +272,7 @@ impl<F: Family> World<F> {
     }
 
     pub(super) fn give_up(&mut self, client: usize, turn: u64) {
-        let chosen = &self.clients.clients[client];
-        if chosen.turn == turn && chosen.open.is_some() {
+        if self.clients.waiting(client, turn).is_some() {
             self.ended(client, Ended::Unknown);
         }
     }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use synod_core::{Lsn, NodeId};
+use synod_node::DiskEvent;
 
-use super::storage::{Notice, Started};
+use super::storage::Started;
 use super::{Event, Worker, World};
 use crate::family::Family;
 use crate::faults::Cue;
@@ -80,36 +81,28 @@ impl<F: Family> World<F> {
         let own = node.clock.shows(now);
         // If a replica reports that it does not wait for its disk, notifications may be delayed without an
         // effect.
-        let is_due = running.replica.deadline().is_some_and(|deadline| deadline <= own);
-        let nothing_else = notices.iter().all(|notice| matches!(notice, Notice::Durable(_)));
-        let expects_nothing = nothing_else && !is_due && !running.replica.awaits_disk();
+        let is_due = running.member.deadline().is_some_and(|deadline| deadline <= own);
+        let nothing_else = notices.iter().all(|notice| matches!(notice, DiskEvent::Durable(_)));
+        let expects_nothing = nothing_else && !is_due && !running.member.awaits_disk();
         let mut installed = false;
         for notice in notices {
-            match notice {
-                Notice::Durable(upto) | Notice::Checkpointed(_, upto) => {
-                    self.hash = mix(self.hash, upto.0);
-                    let Lsn(number) = upto;
-                    self.recorder.note(now, Some(id), || What::Synced(number));
-                    match notice {
-                        Notice::Checkpointed(at, _) => running.replica.checkpointed(own, at, upto),
-                        _ => running.replica.durable(own, upto),
-                    }
+            match &notice {
+                DiskEvent::Durable(Lsn(number)) | DiskEvent::Checkpointed(_, Lsn(number)) => {
+                    self.hash = mix(self.hash, *number);
+                    self.recorder.note(now, Some(id), || What::Synced(*number));
                 }
-                Notice::Saved(snapshot) => {
+                DiskEvent::Saved(snapshot) => {
                     self.counts.saved += 1;
                     self.recorder.note(now, Some(id), || What::Note(format!("saved {snapshot:?}")));
-                    running.replica.saved(own, snapshot);
                 }
-                Notice::SaveFailed => running.replica.save_failed(),
-                Notice::Staged { from, transfer, upto } => running.replica.staged(from, transfer, upto),
-                Notice::Installed { from, transfer, snapshot } => {
+                DiskEvent::Installed(.., snapshot) => {
                     self.counts.installed += 1;
                     self.recorder.note(now, Some(id), || What::Note(format!("received {snapshot:?}")));
-                    running.replica.installed(own, from, transfer, snapshot);
                     installed = true;
                 }
-                Notice::StageFailed { from, transfer } => running.replica.stage_failed(from, transfer),
+                DiskEvent::SaveFailed | DiskEvent::Staged(..) | DiskEvent::StageFailed(..) => {}
             }
+            running.member.disk(own, notice);
         }
         if running.mark_due && running.storage.is_idle() {
             running.mark_due = false;

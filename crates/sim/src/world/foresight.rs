@@ -67,7 +67,7 @@ impl<F: Family> World<F> {
     pub(super) fn look_ahead(&mut self, leader: NodeId) {
         let (seen, left) = self.looked;
         let Some(running) = &self.nodes[leader.0 as usize - 1].running else { return };
-        let decided = running.replica.applied();
+        let decided = running.replica().applied();
         if !F::ELECTS_BY_LOG || left == 0 || running.role != Role::Leader || decided <= seen {
             return;
         }
@@ -97,19 +97,19 @@ impl<F: Family> World<F> {
     /// The log with which a running replica could campaign and vote.
     fn foreseen(&self, id: NodeId) -> Option<Standing> {
         let running = self.nodes[id.0 as usize - 1].running.as_ref()?;
-        let protocol = running.replica.protocol();
+        let protocol = running.replica().protocol();
         let mut log = Vec::new();
         F::log(protocol, &mut log);
-        let members = running.replica.status().members;
+        let members = running.replica().status().members;
         let durable = F::durable(protocol).map_or(Index::ZERO, |(durable, _)| durable);
-        let is_new = log.is_empty() && running.replica.applied() == Index::ZERO;
+        let is_new = log.is_empty() && running.replica().applied() == Index::ZERO;
         Some(Standing { id, log, durable, members, is_new })
     }
 
     /// Records the durable log of a replica that goes away.
     pub(super) fn leave_standing(&mut self, id: NodeId) {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
-        let durable = F::durable(running.replica.protocol());
+        let durable = F::durable(running.replica().protocol());
         self.node(id).left = self.foreseen(id).zip(durable).map(|(mut standing, (durable, members))| {
             standing.log.retain(|entry| entry.at <= durable);
             Standing { members, ..standing }

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use synod_core::{Command, CommandId, NodeId, Rng, Role, Time};
+use synod_core::{CommandId, NodeId, Rng, Role, Time};
 
 use super::{Calling, Event, Health, World};
 use crate::disk::{Loss, SimDisk};
 use crate::family::Family;
-use crate::machine::digest;
 use crate::oracle::Violation;
 use crate::partition::Shape;
 
@@ -86,7 +85,7 @@ impl<F: Family> World<F> {
     #[must_use]
     pub fn acknowledged(&self, at: NodeId) -> (usize, usize) {
         let running = self.nodes[at.0 as usize - 1].running.as_ref();
-        let seen = running.and_then(|running| running.replica.machine().seen.as_ref());
+        let seen = running.and_then(|running| running.replica().machine().seen.as_ref());
         let lacks = |id: &CommandId| seen.is_some_and(|seen| !seen.contains(id));
         (self.ledger.acknowledged().count(), self.ledger.acknowledged().filter(lacks).count())
     }
@@ -152,13 +151,13 @@ impl<F: Family> World<F> {
     /// A digest of a replica's keys and values.
     #[must_use]
     pub fn contents(&self, id: NodeId) -> Option<u64> {
-        Some(self.nodes[id.0 as usize - 1].running.as_ref()?.replica.machine().contents())
+        Some(self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().contents())
     }
 
     /// The number of commands that a running replica has applied.
     #[must_use]
     pub fn stands_behind(&self, id: NodeId) -> Option<u64> {
-        Some(self.nodes[id.0 as usize - 1].running.as_ref()?.replica.machine().count)
+        Some(self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().count)
     }
 
     /// Stops a replica until it is restarted.
@@ -172,13 +171,7 @@ impl<F: Family> World<F> {
         if self.node(id).running.is_none() {
             return;
         }
-        self.node(id).commands += 1;
-        let command = CommandId { origin: id, number: self.node(id).commands };
-        let payload = self.clients.probe().payload();
-        self.ledger.submit(command, digest(&payload));
-        self.with(id, |replica, _| {
-            // `Busy` is a valid reply: the experiment retries.
-            let _ = replica.submit(Command { id: command, payload });
-        });
+        let ask = self.clients.probe();
+        self.propose(id, ask, None);
     }
 }

@@ -1,6 +1,7 @@
 //! What Byzantine replicas send: the changed packets of [`crate::byzantine`], in place of the true ones.
 
 use synod_core::{NodeId, Rng};
+use synod_node::Envelope;
 use synod_replica::Packet;
 
 use super::{MessageOf, World};
@@ -24,7 +25,7 @@ impl<F: Family> World<F> {
         let unasked = unasked.map(|(at, message)| memory.false_state(at, message, rng));
         let lies = memory.twist(to, packet, rng, F::STATES, lie_frequency, bend);
         for (to, packet) in lies.into_iter().chain(unasked.map(|chunk| (to, Packet::Chunk(chunk)))) {
-            self.post(from, to, packet);
+            self.post(from, to, Envelope::Packet(packet));
         }
     }
 }

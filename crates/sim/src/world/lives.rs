@@ -1,12 +1,17 @@
 //! The lives of a replica: its starts from what its disk holds, its crashes, and its end for good.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_core::{Config, Index, Members, NodeId, Order, Time};
-use synod_replica::{CompactionPolicy, Limits, Replica};
+use synod_core::{Config, Members, NodeId, Order, Time};
+use synod_kv::level::Level;
+use synod_kv::op::MemberAttributes;
+use synod_node::Settings;
+use synod_replica::{CompactionPolicy, Halt, Limits, TransferLimits};
 
-use super::node::{End, Health, Running};
-use super::storage::Storage;
+use super::node::{End, Health, Member, Running};
+use super::outside::Effects;
+use super::storage::{Noted, Storage};
 use super::{Event, World};
 use crate::client::Ended;
 use crate::disk::Loss;
@@ -19,20 +24,52 @@ use crate::trace::{Lasts, What};
 /// Small, so that logs often start new segments.
 const SEGMENT_BYTES: u64 = 16 << 10;
 
+/// On narrow links: the size that a snapshot has at least, and that of its chunks.
+pub(super) const BALLAST_BYTES: u64 = 16 << 10;
+const NARROW_CHUNK_BYTES: usize = 2 << 10;
+
+/// The number of versions that lagging watchers catch up with in each flush.
+const BACKGROUND_BUDGET: usize = 8;
+
 impl<F: Family> World<F> {
+    /// The server's settings, in proportion to the run's timing and with limits that runs often reach.
+    fn settings(&self, id: NodeId) -> Settings {
+        let (plan, node) = (&self.plan, &self.nodes[id.0 as usize - 1]);
+        let (heartbeat, election_timeout) =
+            F::timing(&plan.options).unwrap_or((plan.election / 20, plan.election));
+        let mut transfer = TransferLimits { patience: plan.election, ..TransferLimits::default() };
+        if plan.faults.has(FaultKind::Bandwidth) {
+            transfer.chunk_bytes = NARROW_CHUNK_BYTES;
+        }
+        let attributes =
+            || MemberAttributes { name: String::new(), client_urls: node.urls(), peer_urls: node.urls() };
+        Settings {
+            request_timeout: plan.patience.max(plan.answer * 4),
+            waits_for_leader: plan.waits_for_leader,
+            status_interval: Duration::ZERO,
+            steady_after: self.steady_after(),
+            background_budget: BACKGROUND_BUDGET,
+            level: node.level,
+            // Experiments with fixed members count their own commands.
+            attributes: plan.changes_members().then(attributes),
+            first_number: node.commands,
+            limits: Limits {
+                applies_max: plan.applies_max,
+                compaction: CompactionPolicy::every(plan.snapshot_every),
+                unsynced_bytes_max: plan.unsynced_bytes_max,
+                transfer,
+                ..Limits::default()
+            },
+            ..Settings::timed(heartbeat, election_timeout)
+        }
+    }
+
     pub(super) fn start(&mut self, id: NodeId) {
         let (now, seed, judging) = (self.now, self.rng.next_u64(), self.ledger.judging());
-        let members = if self.node(id).joined {
-            Members::default()
-        } else {
-            Members::of((1..=self.plan.nodes).map(NodeId))
-        };
+        let members = Members::of((1..=self.plan.nodes).map(NodeId));
         let config = Config { id, members, seed, options: self.plan.options.clone() };
-        let limits = Limits {
-            applies_max: self.plan.applies_max,
-            compaction: CompactionPolicy::every(self.plan.snapshot_every),
-            ..Limits::default()
-        };
+        let settings = self.settings(id);
+        let ballast = if self.plan.faults.has(FaultKind::Bandwidth) { BALLAST_BYTES } else { 0 };
         let node = self.node(id);
         if node.running.is_some() || node.held_down || node.health != Health::Fine {
             return;
@@ -54,6 +91,13 @@ impl<F: Family> World<F> {
             return self.disk_failed_with(id, "the power is off");
         }
         node.has_run = true;
+        if found.storage.sequence < node.noted.sequence {
+            let (found, synced) = (found.storage.sequence, node.noted.sequence);
+            let what = format!(
+                "{id:?} starts from a log that ends before record {found}, and had synced up to {synced}"
+            );
+            return self.broken(("durability", what));
+        }
         let (kept, found_kept) = (node.kept, found.storage.kept());
         if kept.snapshot == found_kept.snapshot && found_kept.records < kept.records {
             let (fewer, confirmed) = (found_kept.records, kept.records);
@@ -82,18 +126,19 @@ impl<F: Family> World<F> {
         let records = found.recovered.records.len();
         let from = found.recovered.snapshot.as_ref().map(|snapshot| snapshot.at);
         let known = found.recovered.applied;
-        let machine = match judging {
+        let mut machine = match judging {
             Judging::Places => Audited::default(),
             Judging::Sets if F::ORDER == Order::Causal => Audited::convergent(id),
             Judging::Sets => Audited::with_memory(),
         };
-        let replica = match Replica::open(&config, limits, found.recovered, machine, || now_own) {
-            Ok(replica) => replica,
-            Err(error) if node.disk.died_at().is_some() => {
-                return self.disk_failed_with(id, &error.to_string());
-            }
-            Err(error) => return self.stop(id, &error.to_string()),
-        };
+        (machine.is_older, machine.ballast) = (node.level < Level::CURRENT, ballast);
+        let (peers, host) = (node.known.clone(), Effects::default());
+        let member =
+            match Member::<F>::open(config, settings, peers, found.recovered, machine, host, || now_own) {
+                Ok(member) => member,
+                Err(halt) => return self.halted(id, &halt),
+            };
+        let replica = member.replica();
         let forgot = node.promised.iter().find_map(|promised| F::forgot(promised, replica.protocol()));
         if let Some(what) = forgot.filter(|_| !node.harmed) {
             return self.broken(("durability", format!("{id:?} has forgotten what it told others: {what}")));
@@ -101,10 +146,10 @@ impl<F: Family> World<F> {
         let (role, term) = F::standing(replica.protocol());
         node.left = None;
         node.running = Some(Running {
-            replica,
+            member,
+            connections: BTreeMap::new(),
             storage: found.storage,
             wake_at: None,
-            leases_at: None,
             role,
             term,
             mark_due: false,
@@ -127,8 +172,23 @@ impl<F: Family> World<F> {
             self.recorder.note(now, Some(id), || What::Injected { kind, lasts, text: "lies".to_owned() });
         }
         self.judge_standing(id);
+        self.let_dial(id);
         self.flush(id);
         self.compare_with_before(id);
+    }
+
+    /// A member's state machine cannot follow its log.
+    pub(super) fn halted(&mut self, id: NodeId, halt: &Halt) {
+        let (node, error) = (self.node(id), halt.to_string());
+        let is_unknown = match halt {
+            Halt::UnknownCommand { .. } => true,
+            Halt::Restore { source, .. } => source.kind() == std::io::ErrorKind::Unsupported,
+        };
+        if is_unknown && node.level < Level::CURRENT {
+            self.stop_as_older(id, &error);
+        } else {
+            self.disk_failed_with(id, &error);
+        }
     }
 
     /// Where positions have no meaning: checks that a restarted replica has everything that it ever showed to a
@@ -194,7 +254,7 @@ impl<F: Family> World<F> {
         node.noted = match (&node.running, loss) {
             (Some(running), None) => running.storage.noted(),
             (None, None) => node.noted,
-            (_, Some(_)) => Index::ZERO,
+            (_, Some(_)) => Noted::default(),
         };
         let was_up = node.running.take().is_some();
         node.life += 1;
@@ -205,6 +265,7 @@ impl<F: Family> World<F> {
             None => node.disk.process_ended(),
         }
         if was_up {
+            self.close_all_to(id);
             self.clients.forgotten_by(id);
             self.recorder.note(now, Some(id), || {
                 What::Down(match loss {

@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use synod_core::{Index, NodeId, ReadId, Role, Time};
+use synod_core::{Index, NodeId, Role, Time};
 
 use super::World;
-use crate::client::{Record, Waiting};
+use crate::client::Record;
 use crate::family::Family;
 use crate::machine::{Ask, Way};
 
@@ -31,7 +31,7 @@ pub(super) struct ManualClients {
     seen: BTreeMap<usize, Index>,
     heard: VecDeque<(usize, Record)>,
     /// Reads that wait until their replica has applied what their client has seen.
-    following: Vec<(NodeId, usize, ReadId)>,
+    following: Vec<(NodeId, usize, u64)>,
 }
 
 impl ManualClients {
@@ -73,11 +73,8 @@ impl<F: Family> World<F> {
             self.ask(client, id, ask);
             return true;
         }
-        let node = self.node(id);
-        node.reads += 1;
-        let read = ReadId(node.reads);
         let now = self.now;
-        let turn = self.clients.begin(client, now, id, ask, Waiting::Read(id, read));
+        let turn = self.clients.begin(client, now, id, ask);
         if let Some(record) = self.clients.records.last_mut() {
             record.floor = 0; // It may see old state.
         }
@@ -85,9 +82,9 @@ impl<F: Family> World<F> {
         // A paused process does not reply, and a session read waits for its token: both are checked again after
         // each flush.
         if self.paused(id).is_some() || sees == ReadLevel::Session && !self.has_come_to(id, client) {
-            self.manual.following.push((id, client, read));
+            self.manual.following.push((id, client, turn));
         } else {
-            self.serve(id, read);
+            self.serve(id, (client, turn));
         }
         true
     }
@@ -95,9 +92,9 @@ impl<F: Family> World<F> {
     /// Whether a replica has applied everything that a client has seen.
     fn has_come_to(&self, id: NodeId, client: usize) -> bool {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return false };
-        match running.replica.machine().store.vector() {
+        match running.replica().machine().store.vector() {
             Some(vector) => vector.dominates(&self.clients.clients[client].token),
-            None => running.replica.applied() >= self.manual.seen[&client],
+            None => running.replica().applied() >= self.manual.seen[&client],
         }
     }
 
@@ -107,14 +104,14 @@ impl<F: Family> World<F> {
             return;
         }
         let following = std::mem::take(&mut self.manual.following);
-        for (node, client, read) in following {
-            if self.clients.waiting(Waiting::Read(node, read)) != Some(client) {
+        for (node, client, turn) in following {
+            if self.clients.waiting(client, turn).is_none() {
                 continue; // It has timed out.
             }
             if node == id && self.has_come_to(id, client) {
-                self.serve(id, read);
+                self.serve(id, (client, turn));
             } else {
-                self.manual.following.push((node, client, read));
+                self.manual.following.push((node, client, turn));
             }
         }
     }
@@ -124,7 +121,7 @@ impl<F: Family> World<F> {
         let Some(running) = self.nodes.get(id.0 as usize - 1).and_then(|node| node.running.as_ref()) else {
             return;
         };
-        let applied = running.replica.applied();
+        let applied = running.replica().applied();
         if let Some(seen) = self.manual.seen.get_mut(&client) {
             *seen = applied.max(*seen);
         }

@@ -1,13 +1,14 @@
 //! The simulated cluster: virtual time, machines, a network, clients and faults.
 //!
-//! The event loop takes one event at a time, passes it to its replica and flushes that; the effects become
+//! The event loop takes one event at a time, passes it to its node and flushes that; the effects become
 //! further events. Time advances only from event to event. Each component has its own random generator, forked
 //! from one seed, so that leaving a fault out changes the others as little as possible. The digest over all
 //! events ([`World::trace_hash`]) identifies a run.
 //!
-//! Replica, log, recovery and store are the production code; the machines around them are simulated.
+//! Node, replica, log, recovery and store are the production code; the machines around them are simulated.
 
 mod callers;
+mod connections;
 mod disks;
 mod effects;
 mod events;
@@ -22,41 +23,45 @@ mod operator;
 mod outside;
 mod phases;
 mod quorums;
+mod releases;
+mod requests;
+mod sending;
 mod services;
 mod showing;
 mod stills;
 mod storage;
+mod trials;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{CommandId, Index, NodeId, Order, Protocol, Rng, Time, Vector, Wire};
-use synod_replica::{Packet, Replica};
+use synod_core::{CommandId, Index, Members, NodeId, Order, Protocol, Rng, Time, Vector};
+use synod_kv::level::Level;
+use synod_node::{Envelope, KnownPeers};
 
 use crate::byzantine::{Memory, SharedInbox};
 use crate::client::{Clients, Roaming, Vocabulary};
 use crate::disk::{Coverage, Loss, SimDisk};
 use crate::family::{Family, Finality, Sessions};
 use crate::faults::FaultKind;
-use crate::machine::{Applied, Audited, mix};
+use crate::machine::{Applied, Ask, mix};
 use crate::network::Network;
 use crate::oracle::ledger::{Broken, Judging};
 use crate::oracle::{Leaders, Ledger, Violation};
-use crate::packet::show_packet;
 use crate::swarm::Plan;
 use crate::trace::{Lasts, Links, Recorder, What};
 use crate::watcher::{WatchRecord, Watcher};
 use events::Events;
 pub use manual::ReadLevel;
-use node::{Clock, End, Health, Node};
+use node::{Clock, End, Health, Joined, Member, Node};
 pub use operator::Operator;
 use outside::Effects;
 pub use phases::{LIVENESS_ELECTIONS_MAX, Outcome, Recovery};
 pub use stills::Observer;
 pub(crate) use stills::{Logs, Still, UnderWay};
 pub use storage::CLUSTER;
-use storage::DurableLog;
+use storage::{DurableLog, Noted};
 
 /// The plan type of a protocol.
 pub type PlanOf<F> = Plan<<<F as Family>::Protocol as Protocol>::Options>;
@@ -69,12 +74,13 @@ enum Event<F: Family> {
     LogRetry { node: NodeId, life: u64 },
     SnapshotDone { node: NodeId, life: u64 },
     Mark { node: NodeId, life: u64 },
-    Leases { node: NodeId, life: u64 },
+    Connection(connections::Step),
+    Pings,
     Watch { watcher: usize },
     Start { node: NodeId },
     Call { client: usize },
     GiveUp { client: usize, turn: u64 },
-    Reaches { node: NodeId, life: u64, client: usize, request: callers::Request },
+    Reaches { node: NodeId, life: u64, client: usize, turn: u64, ask: Ask },
     Fault(usize),
     Strike { number: usize, node: NodeId },
     Operator,
@@ -82,7 +88,7 @@ enum Event<F: Family> {
 }
 
 enum Body<M> {
-    Value(Packet<M>),
+    Value(Envelope<M>),
     /// Encoded, with the CRC-32C of its frame.
     Frame(Bytes, u32),
 }
@@ -104,6 +110,12 @@ pub struct Counts {
     pub send_crashes: BTreeMap<(&'static str, String), u64>,
     /// Starts of replicas, first ones included.
     pub starts: u64,
+    /// Greetings that reached a member.
+    pub handshakes: u64,
+    /// Membership requests that were answered as done.
+    pub changes_granted: u64,
+    /// Members that stopped because they were removed.
+    pub departed: u64,
     /// Torn batches that recovery found.
     pub torn: u64,
     /// Replicas that stopped for corruption, with a specific error.
@@ -125,6 +137,11 @@ pub struct World<F: Family> {
     events: Events<Event<F>>,
     nodes: Vec<Node<F>>,
     network: Network,
+    /// The time that a byte takes to leave, of messages and of snapshot chunks.
+    byte_takes: [Duration; 2],
+    /// The number of attempts to connect.
+    attempts: u64,
+    membership: requests::Membership,
     clients: Clients,
     watchers: Vec<Watcher>,
     heard: Vec<WatchRecord>,
@@ -171,7 +188,7 @@ pub struct World<F: Family> {
     /// Partitions that end some time after the next election: their fault, and the cut links.
     fallen_apart: Vec<(usize, Duration, Links)>,
     /// The number of packets sent of each kind.
-    kinds_sent: effects::Kinds,
+    kinds_sent: sending::Kinds,
     manual: manual::ManualClients,
     /// Sees every event, and changes none.
     observer: Option<Observer<F>>,
@@ -207,11 +224,18 @@ impl<F: Family> World<F> {
                 clients.roaming = Roaming::AsSomebodyElse;
             }
         }
+        let chunk_byte_takes = match plan.faults.has(FaultKind::Bandwidth) {
+            true => plan.election * trials::SNAPSHOT_ELECTIONS / lives::BALLAST_BYTES as u32,
+            false => Duration::ZERO,
+        };
         let mut world = World {
             now: Time::ZERO,
             events: Events::new(),
             nodes: Vec::new(),
             network,
+            byte_takes: [chunk_byte_takes / 64, chunk_byte_takes],
+            attempts: 0,
+            membership: requests::Membership::founded_by(plan.nodes),
             clients,
             watchers: Vec::new(),
             heard: Vec::new(),
@@ -245,7 +269,7 @@ impl<F: Family> World<F> {
             asked_for: None,
             lurking: Vec::new(),
             fallen_apart: Vec::new(),
-            kinds_sent: effects::Kinds::default(),
+            kinds_sent: sending::Kinds::default(),
             manual: manual::ManualClients::default(),
             observer: None,
             plan,
@@ -253,6 +277,11 @@ impl<F: Family> World<F> {
         for id in 1..=world.plan.nodes {
             world.add_machine(NodeId(id), Joined::AtFirst);
             world.events.push(Time(world.rng.below(1_000_000)), Event::Start { node: NodeId(id) });
+        }
+        let founders = Members::of((1..=world.plan.nodes).map(NodeId));
+        founders.all().for_each(|id| world.introduce(id, &founders));
+        if world.has_requests() {
+            world.events.push(Time::ZERO + world.plan.election, Event::Pings);
         }
         for client in 0..world.plan.clients {
             let at = Time::ZERO + world.clients.think(world.plan.think);
@@ -299,9 +328,13 @@ impl<F: Family> World<F> {
             harmed: false,
             sectors_lost: 0,
             failing: false,
-            joined: joined == Joined::Later,
+            joined,
+            address: id,
+            known: KnownPeers::default(),
+            has_published: false,
+            level: if self.plan.older.contains(&id) { Level::UNANNOUNCED } else { Level::CURRENT },
+            is_rolled_back: false,
             commands: 0,
-            reads: 0,
             sends_left: None,
             end: End { loss: Loss::Everything, down: self.plan.election },
             slow: Duration::ZERO,
@@ -311,7 +344,7 @@ impl<F: Family> World<F> {
             left: None,
             shown: Vector::default(),
             shown_upto: Index::ZERO,
-            noted: Index::ZERO,
+            noted: Noted::default(),
             promised: VecDeque::new(),
         });
     }
@@ -359,12 +392,13 @@ impl<F: Family> World<F> {
             Event::SnapshotDone { node, life } => self.disk_done(node, life, Worker::Snapshot),
             Event::LogRetry { node, life } => self.try_for_room(node, life),
             Event::Mark { node, life } => self.mark(node, life),
-            Event::Leases { node, life } => self.leases(node, life),
+            Event::Connection(step) => self.step_connection(step),
+            Event::Pings => self.ping(),
             Event::Watch { watcher } => self.watch(watcher),
             Event::Start { node } => self.start(node),
             Event::Call { client } => self.call(client),
             Event::GiveUp { client, turn } => self.give_up(client, turn),
-            Event::Reaches { node, life, client, request } => self.reach(node, life, client, &request),
+            Event::Reaches { node, life, client, turn, ask } => self.reach(node, life, (client, turn), ask),
             Event::Fault(number) => self.fault_is_due(number),
             Event::Strike { number, node } => self.carry_out(number, Some(node)),
             Event::Operator => self.look_in(),
@@ -372,13 +406,13 @@ impl<F: Family> World<F> {
         }
     }
 
-    /// Passes an input to a running replica and flushes it.
-    fn with(&mut self, id: NodeId, input: impl FnOnce(&mut Replica<F::Protocol, Audited>, Time)) {
+    /// Passes an input to a running member and flushes it.
+    fn with(&mut self, id: NodeId, input: impl FnOnce(&mut Member<F>, Time)) {
         let now = self.now;
         let node = self.node(id);
         let own = node.clock.shows(now);
         let Some(running) = &mut node.running else { return };
-        input(&mut running.replica, own);
+        input(&mut running.member, own);
         self.flush(id);
     }
 
@@ -387,51 +421,6 @@ impl<F: Family> World<F> {
         let now = self.now;
         let node = self.node(id);
         (node.running.is_some() && node.paused_until > now).then_some(node.paused_until)
-    }
-
-    fn arrive(&mut self, flight: u64, from: NodeId, to: NodeId, body: Body<MessageOf<F>>) {
-        if let Some(until) = self.paused(to) {
-            let turn = turn_after_pause(until, Waits::Packets);
-            return self.events.push(turn, Event::Arrive { flight, from, to, body });
-        }
-        let why = if self.network.is_cut(from, to) {
-            Some("the link is cut")
-        } else if self.node(to).running.is_none() {
-            Some("nobody is there")
-        } else {
-            None
-        };
-        if let Some(why) = why {
-            self.recorder.note(self.now, Some(from), || What::Lost { flight, from, to, why });
-            return;
-        }
-        let packet = match body {
-            Body::Value(packet) => packet,
-            Body::Frame(bytes, sum) if crc32c::crc32c(&bytes) != sum => {
-                self.counts.frames_refused += 1;
-                let why = "the checksum is wrong";
-                self.recorder.note(self.now, Some(from), || What::Lost { flight, from, to, why });
-                return;
-            }
-            Body::Frame(bytes, _) => match Packet::decode_all(bytes) {
-                Ok(packet) => packet,
-                Err(error) => {
-                    return self
-                        .broken(("messages survive encoding", format!("{from:?} to {to:?}: {error}")));
-                }
-            },
-        };
-        self.stir(from.0 << 32 | to.0);
-        if self.recorder.is_on() {
-            let text = show_packet(&packet);
-            self.recorder.note(self.now, Some(to), || What::Arrived { flight, from, text });
-        }
-        if let Packet::Protocol(message) = &packet
-            && self.plan.liars.contains(&to)
-        {
-            self.heard_by_liars.hear(from, message.clone());
-        }
-        self.with(to, |replica, now| replica.receive(now, from, packet));
     }
 
     fn wake(&mut self, id: NodeId, life: u64) {
@@ -446,8 +435,10 @@ impl<F: Family> World<F> {
             return; // Another wake-up has replaced this one.
         }
         running.wake_at = None;
-        if running.replica.deadline().is_some_and(|deadline| deadline <= own) {
-            running.replica.tick(own);
+        if running.member.deadline().is_some_and(|deadline| deadline <= own)
+            || running.member.has_background_work()
+        {
+            running.member.tick(own);
             self.flush(id);
         } else {
             self.ask_for_wake_up(id);
@@ -458,21 +449,17 @@ impl<F: Family> World<F> {
         let now = self.now;
         let node = &mut self.nodes[id.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
-        let Some(deadline) = running.replica.deadline() else { return };
+        // Later than in the server, so that commands arrive while watchers lag and memory is freed.
+        let background = running.member.has_background_work().then(|| now + self.plan.election / 20);
+        let due = running.member.deadline().map(|deadline| node.clock.reaches(deadline));
+        let Some(due) = due.into_iter().chain(background).min() else { return };
         // Time must advance, or a deadline in the past would cause an endless loop.
-        let at = node.clock.reaches(deadline).max(Time(now.0 + 1_000));
+        let at = due.max(Time(now.0 + 1_000));
         if running.wake_at.is_none_or(|asked| at < asked) {
             running.wake_at = Some(at);
             self.events.push(at, Event::Wake { node: id, life: node.life });
         }
     }
-}
-
-/// How a machine joined the cluster.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Joined {
-    AtFirst,
-    Later,
 }
 
 /// Events that wait at a paused machine.

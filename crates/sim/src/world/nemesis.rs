@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Change, NodeId, Time};
+use synod_core::{Change, Described as _, Members, NodeId, Order, Time};
 
 use super::node::Sends;
 use super::{Event, Health, Joined, Loss, World};
@@ -35,7 +35,7 @@ enum Phase {
 }
 
 /// The number of machines in a run, replaced ones included, unless an operator retires them.
-const MACHINES_MAX: usize = 40;
+pub(super) const MACHINES_MAX: usize = 40;
 
 /// The number of faults that wait for one cue; others trigger by time.
 const LURKING_MAX: usize = 3;
@@ -44,7 +44,7 @@ const LURKING_MAX: usize = 3;
 const STRIKES_MAX: usize = 2;
 
 /// The largest number of voters.
-const VOTERS_MAX: usize = 7;
+pub(super) const VOTERS_MAX: usize = 7;
 
 impl<F: Family> World<F> {
     fn resolve(&self, target: Target) -> Option<NodeId> {
@@ -153,7 +153,11 @@ impl<F: Family> World<F> {
                 }
             }
             Fault::Members { draw } => {
-                self.change_members(draw);
+                match self.has_requests() {
+                    _ if !F::Protocol::CHANGES_MEMBERS || F::ORDER != Order::Total => return,
+                    true => self.request_changes(draw),
+                    false => self.change_members(draw),
+                }
                 if planned.cue != Cue::Lead && draw >> 63 == 0 {
                     // Every other operator asks the next leader for something else at once.
                     let planned = &mut self.plan.planned[number];
@@ -171,11 +175,15 @@ impl<F: Family> World<F> {
                     self.fault(Some(leader), kind, Lasts::AMoment, || {
                         format!("is asked to hand over to {to:?}")
                     });
-                    self.with(leader, |replica, now| replica.transfer_leadership(now, to));
+                    self.with(leader, |member, now| member.move_leader(now, to, None));
                     self.asked(leader, kind);
                 }
             }
+            Fault::Grow { voters, draw } => self.grow(voters, draw),
+            Fault::NewCommand { draw } => self.send_new_command(draw),
             Fault::Kill { target, .. }
+            | Fault::Reset { target }
+            | Fault::Upgrade { target, .. }
             | Fault::Power { target, .. }
             | Fault::CrashAtDisk { target, .. }
             | Fault::CrashAtSend { target, .. }
@@ -277,6 +285,11 @@ impl<F: Family> World<F> {
                 node.end.down = down;
                 node.disk.arm(trap);
             }
+            Fault::Reset { .. } => {
+                self.fault(Some(id), kind, Lasts::AMoment, || "its connections are reset".to_owned());
+                self.reset_connections(id);
+            }
+            Fault::Upgrade { may_roll_back, down, .. } => self.change_release(id, may_roll_back, down),
             Fault::Harm { damage, down, .. } => self.harm(id, kind, damage, down),
             _ => {}
         }
@@ -284,11 +297,16 @@ impl<F: Family> World<F> {
 
     /// Cuts the power, and corrupts the disk.
     fn harm(&mut self, id: NodeId, kind: FaultKind, damage: Damage, down: Duration) {
-        let was_up = self.node(id).running.is_some();
-        if was_up {
+        let noted = self.node(id).running.as_ref().map(|running| running.storage.noted());
+        if noted.is_some() {
             self.crash(id, Some(Loss::Nothing), down);
         }
         let node = self.node(id);
+        if damage == Damage::ZeroedEnd {
+            // The system has written the file `applied` back long ago. Any number of batches may be lost.
+            node.noted = noted.unwrap_or(node.noted);
+            node.sectors_lost += 1;
+        }
         let Some(what) = node.disk.harm(damage) else { return };
         node.harmed = true;
         node.sectors_lost += usize::from(damage != Damage::Rot);
@@ -351,7 +369,7 @@ impl<F: Family> World<F> {
         let asked = self.leader().or_else(|| self.proposer(draw >> 16));
         let Some(leader) = asked.filter(|leader| self.paused(*leader).is_none()) else { return };
         let Some(running) = &self.node(leader).running else { return };
-        let members = running.replica.status().members;
+        let members = running.replica().status().members;
         let voters: Vec<NodeId> = members.voters.iter().copied().collect();
         let learners: Vec<NodeId> = members.learners.iter().copied().collect();
         if members.is_joint() || voters.is_empty() {
@@ -382,19 +400,24 @@ impl<F: Family> World<F> {
             return;
         }
         self.fault(Some(leader), FaultKind::Members, Lasts::AMoment, || format!("is asked for {changes:?}"));
-        self.with(leader, |replica, now| replica.reconfigure(now, changes));
+        self.with(leader, |member, now| member.reconfigure_unchecked(now, changes));
         self.asked(leader, FaultKind::Members);
     }
 
     /// A machine that may join: one that an earlier, refused request was for, or a new one.
     pub(super) fn candidate(&mut self) -> NodeId {
-        self.spare().unwrap_or_else(|| self.newcomer())
+        let Some(spare) = self.spare() else { return self.newcomer() };
+        // The members that it knows may all be gone.
+        self.crash(spare, None, Duration::from_micros(1));
+        self.introduce(spare, &Members::of(self.voters()));
+        spare
     }
 
     /// A new machine, with an empty disk and an unused ID.
     pub(super) fn newcomer(&mut self) -> NodeId {
         let id = NodeId(self.nodes.len() as u64 + 1);
-        self.add_machine(id, Joined::Later);
+        self.add_machine(id, Joined::Directly);
+        self.introduce(id, &Members::of(self.voters()));
         self.events.push(self.now, Event::Start { node: id });
         id
     }
@@ -446,6 +469,8 @@ impl<F: Family> World<F> {
     pub(super) fn mend_everything(&mut self) {
         self.epoch += 1;
         self.network.mend_all();
+        self.byte_takes = [Duration::ZERO; 2];
+        self.upgrade_all();
         self.fallen_apart.clear();
         let now = self.now;
         for node in &mut self.nodes {

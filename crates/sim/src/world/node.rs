@@ -1,13 +1,17 @@
-//! A simulated machine: its replica while it runs, its disk and its clock.
+//! A simulated machine: its member while it runs, its disk and its clock.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use synod_core::{Index, NodeId, Role, Time};
+use synod_kv::level::Level;
+use synod_node::KnownPeers;
 use synod_replica::Replica;
 
+use super::connections::Connection;
 use super::foresight::Standing;
-use super::storage::{DurableLog, Storage};
+use super::outside::Effects;
+use super::storage::{DurableLog, Noted, Storage};
 use crate::disk::{Loss, SimDisk};
 use crate::family::{Family, Promise};
 use crate::faults::{Packets, Side};
@@ -31,12 +35,19 @@ pub(crate) struct Node<F: Family> {
     pub(crate) sectors_lost: usize,
     /// Whether its disk was made to fail: it may stop because of that.
     pub(crate) failing: bool,
-    /// Whether it joined later, and is not a member before the cluster adds it.
-    pub(crate) joined: bool,
+    pub(crate) joined: Joined,
+    /// The machine whose address it has: usually itself.
+    pub(crate) address: NodeId,
+    /// What its member remembers of the peers between runs.
+    pub(crate) known: KnownPeers,
+    /// Whether the cluster has ever had its member's attributes.
+    pub(crate) has_published: bool,
+    /// The level of its release, and whether it has had a higher one.
+    pub(crate) level: Level,
+    pub(crate) is_rolled_back: bool,
     /// The durable log: a restart must find it, or report corruption.
     pub(crate) kept: DurableLog,
     pub(crate) commands: u64,
-    pub(crate) reads: u64,
     /// Set if the process is to end at a packet that it sends.
     pub(crate) sends_left: Option<Sends>,
     /// What follows when a trap triggers.
@@ -52,19 +63,39 @@ pub(crate) struct Node<F: Family> {
     pub(crate) shown: synod_core::Vector,
     /// The last position that clients could see, which the process has also noted while its machine has power.
     pub(crate) shown_upto: Index,
-    pub(crate) noted: Index,
+    pub(crate) noted: Noted,
     /// Its latest promises, which it must keep.
     pub(crate) promised: VecDeque<Promise>,
 }
 
-/// A running replica.
+impl<F: Family> Node<F> {
+    /// Its peer URLs.
+    pub(crate) fn urls(&self) -> Vec<String> {
+        vec![format!("{:?}", self.address)]
+    }
+}
+
+/// How a machine joins the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Joined {
+    AtFirst,
+    /// By a direct change of the protocol's configuration.
+    Directly,
+    /// By a membership request.
+    Requested,
+}
+
+/// The code under test: the node that a server runs.
+pub(crate) type Member<F> =
+    synod_node::Node<<F as Family>::Protocol, Audited, Effects<<F as Family>::Protocol>>;
+
+/// A running member.
 pub(crate) struct Running<F: Family> {
-    pub(crate) replica: Replica<F::Protocol, Audited>,
+    pub(crate) member: Member<F>,
+    pub(crate) connections: BTreeMap<NodeId, Connection>,
     pub(crate) storage: Storage<F::Protocol>,
     /// The scheduled wake-up, if any.
     pub(crate) wake_at: Option<Time>,
-    /// The next check for expired leases, if it leads.
-    pub(crate) leases_at: Option<Time>,
     pub(crate) role: Role,
     pub(crate) term: u64,
     /// Whether to write a mark when the log is idle.
@@ -75,6 +106,12 @@ pub(crate) struct Running<F: Family> {
     pub(crate) known: Index,
     /// Whether it serves clients.
     pub(crate) is_open: bool,
+}
+
+impl<F: Family> Running<F> {
+    pub(crate) fn replica(&self) -> &Replica<F::Protocol, Audited> {
+        self.member.replica()
+    }
 }
 
 /// A process that ends at a packet that it sends.

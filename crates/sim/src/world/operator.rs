@@ -92,7 +92,7 @@ impl<F: Family> World<F> {
             && self.out_of_order().is_empty()
             && self.voters().iter().all(|id| {
                 let node = &self.nodes[id.0 as usize - 1];
-                let is_near = |running: &Running<F>| running.replica.machine().count + 100 > decided;
+                let is_near = |running: &Running<F>| running.replica().machine().count + 100 > decided;
                 !node.disk.is_to_fail() && node.running.as_ref().is_some_and(is_near)
             });
         if let Some(operator) = self.operator.as_mut().filter(|_| !is_whole) {
@@ -122,7 +122,7 @@ impl<F: Family> World<F> {
         let leader = self.leader().filter(|leader| self.paused(*leader).is_none());
         if let (Some((lost, _)), Some(leader)) = (due.copied(), leader)
             && let Some(running) = &self.node(leader).running
-            && !running.replica.status().members.is_joint()
+            && !running.replica().status().members.is_joint()
         {
             let newcomer = self.candidate();
             let changes = vec![Change::Remove(lost), Change::AddVoter(newcomer)];
@@ -130,7 +130,7 @@ impl<F: Family> World<F> {
                 What::Note(format!("the steward replaces {lost:?} by {newcomer:?}"))
             });
             operator.replaced += 1;
-            self.with(leader, |replica, now| replica.reconfigure(now, changes));
+            self.with(leader, |member, now| member.reconfigure_unchecked(now, changes));
         }
         self.operator = Some(operator);
     }
@@ -152,7 +152,12 @@ impl<F: Family> World<F> {
         let known = |id: NodeId| self.ledger.has_known(id);
         self.nodes
             .iter()
-            .find(|node| node.health == Health::Fine && node.joined && !node.harmed && !known(node.id))
+            .find(|node| {
+                node.health == Health::Fine
+                    && node.joined == super::Joined::Directly
+                    && !node.harmed
+                    && !known(node.id)
+            })
             .map(|node| node.id)
     }
 

@@ -1,23 +1,46 @@
-//! The simulated environment of a replica during one flush: collects the effects, which are executed after the
-//! flush.
+//! The simulated host of a node: collects the effects of a flush, which are executed after it.
 
-use synod_core::{CommandId, Index, Lsn, Members, NodeId, Protocol, ReadId, Refusal, SnapshotRef};
-use synod_replica::{Packet, Piece, World as Outside};
+use std::collections::BTreeSet;
+
+use synod_core::{CommandId, Index, Lsn, Members, NodeId, Protocol, Refusal, SnapshotRef};
+use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report};
+use synod_replica::{Io, Packet, Piece};
 
 use super::storage::{LogJob, SnapshotJob};
-use crate::machine::{Audited, FrozenAudited, Said};
+use crate::machine::{Audited, FrozenAudited, Said, digest};
+
+/// A simulated client and the number of its operation; `None` for an operator.
+pub(crate) type Ticket = Option<(usize, u64)>;
+
+/// The outcome of a request.
+pub(crate) enum Answered {
+    Written(Ticket, Option<CommandId>, Result<Said, Failure>),
+    Released(Ticket, Result<(), Failure>),
+    Responded(Ticket, Result<MemberReply, Failure>),
+}
+
+/// A [`Report`] that owns its content.
+pub(crate) enum Reported {
+    /// With the digest of its payload.
+    Proposed(CommandId, u64),
+    Refused(CommandId, Refusal),
+    Declined(Refusal),
+    Expiring(CommandId, i64),
+    Configured(Index, Members),
+    /// The newest configuration, which a joining member would be told.
+    Latest(Members),
+    Published,
+}
 
 /// The effects of a flush, by lane.
 pub(crate) struct Effects<P: Protocol> {
     pub(crate) log: Vec<LogJob<P>>,
     pub(crate) snapshots: Vec<SnapshotJob>,
-    pub(crate) packets: Vec<(NodeId, Packet<P::Message>)>,
-    pub(crate) replies: Vec<(CommandId, Said)>,
-    pub(crate) refusals: Vec<(CommandId, Refusal)>,
-    pub(crate) readable: Vec<ReadId>,
-    pub(crate) unreadable: Vec<(ReadId, Refusal)>,
-    pub(crate) declined: Vec<Refusal>,
-    pub(crate) members: Vec<(Index, Members)>,
+    pub(crate) envelopes: Vec<(NodeId, Envelope<P::Message>)>,
+    pub(crate) answers: Vec<Answered>,
+    pub(crate) reports: Vec<Reported>,
+    /// The peers and the barred ones among them, if they have changed.
+    pub(crate) peers: Option<(KnownPeers, BTreeSet<NodeId>)>,
     pub(crate) notes: Vec<String>,
     /// The applied position, and the record that it depends on.
     pub(crate) applied: Option<(Index, Lsn)>,
@@ -26,9 +49,7 @@ pub(crate) struct Effects<P: Protocol> {
 impl<P: Protocol> Effects<P> {
     /// Whether there is any effect: a record, a message, a reply.
     pub(super) fn is_something(&self) -> bool {
-        let Effects { log, packets, replies, refusals, readable, unreadable, .. } = self;
-        let answers = replies.len() + refusals.len() + readable.len() + unreadable.len();
-        log.len() + packets.len() + answers > 0
+        self.log.len() + self.envelopes.len() + self.answers.len() > 0
     }
 }
 
@@ -37,20 +58,58 @@ impl<P: Protocol> Default for Effects<P> {
         Effects {
             log: Vec::new(),
             snapshots: Vec::new(),
-            packets: Vec::new(),
-            replies: Vec::new(),
-            refusals: Vec::new(),
-            readable: Vec::new(),
-            unreadable: Vec::new(),
-            declined: Vec::new(),
-            members: Vec::new(),
+            envelopes: Vec::new(),
+            answers: Vec::new(),
+            reports: Vec::new(),
+            peers: None,
             notes: Vec::new(),
             applied: None,
         }
     }
 }
 
-impl<P: Protocol> Outside<P, Audited> for Effects<P> {
+impl<P: Protocol> Host<P, Audited> for Effects<P> {
+    fn post(&mut self, to: NodeId, envelope: Envelope<P::Message>) {
+        self.envelopes.push((to, envelope));
+    }
+
+    fn set_peers(&mut self, peers: &KnownPeers, barred: &BTreeSet<NodeId>) {
+        self.peers = Some((peers.clone(), barred.clone()));
+    }
+
+    fn report(&mut self, report: Report<'_>) {
+        self.reports.push(match report {
+            Report::Proposed(command) => Reported::Proposed(command.id, digest(&command.payload)),
+            Report::Refused(id, reason) => Reported::Refused(id, reason.clone()),
+            Report::Declined(reason) => Reported::Declined(reason.clone()),
+            Report::Expiring(id, lease) => Reported::Expiring(id, lease),
+            Report::Configured(at, members) => Reported::Configured(at, members.clone()),
+            Report::Members { latest, .. } => Reported::Latest(latest.clone()),
+            Report::Published => Reported::Published,
+        });
+    }
+}
+
+impl<P: Protocol> Callers for Effects<P> {
+    type Reply = Said;
+    type Writer = (Ticket, Option<CommandId>);
+    type Waiter = Ticket;
+    type Requester = Ticket;
+
+    fn written(&mut self, (ticket, id): Self::Writer, _: usize, outcome: Result<Said, Failure>) {
+        self.answers.push(Answered::Written(ticket, id, outcome));
+    }
+
+    fn released(&mut self, ticket: Ticket, outcome: Result<(), Failure>) {
+        self.answers.push(Answered::Released(ticket, outcome));
+    }
+
+    fn answered(&mut self, ticket: Ticket, outcome: Result<MemberReply, Failure>) {
+        self.answers.push(Answered::Responded(ticket, outcome));
+    }
+}
+
+impl<P: Protocol> Io<P, Audited> for Effects<P> {
     fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn) {
         self.log.push(LogJob::Records(std::mem::take(records), upto));
     }
@@ -69,27 +128,7 @@ impl<P: Protocol> Outside<P, Audited> for Effects<P> {
     }
 
     fn send(&mut self, to: NodeId, packet: Packet<P::Message>) {
-        self.packets.push((to, packet));
-    }
-
-    fn reply(&mut self, id: CommandId, reply: Said) {
-        self.replies.push((id, reply));
-    }
-
-    fn refuse(&mut self, id: CommandId, reason: Refusal) {
-        self.refusals.push((id, reason));
-    }
-
-    fn readable(&mut self, read: ReadId) {
-        self.readable.push(read);
-    }
-
-    fn unreadable(&mut self, read: ReadId, reason: Refusal) {
-        self.unreadable.push((read, reason));
-    }
-
-    fn declined(&mut self, reason: Refusal) {
-        self.declined.push(reason);
+        self.envelopes.push((to, Envelope::Packet(packet)));
     }
 
     fn applied(&mut self, at: Index, written: Lsn) {
@@ -98,10 +137,6 @@ impl<P: Protocol> Outside<P, Audited> for Effects<P> {
 
     fn note(&mut self, text: String) {
         self.notes.push(text);
-    }
-
-    fn members(&mut self, at: Index, members: &Members) {
-        self.members.push((at, members.clone()));
     }
 
     fn save(&mut self, at: Index, frozen: FrozenAudited) {

@@ -6,6 +6,7 @@
 //! [`LIVENESS_ELECTIONS_MAX`] election timeouts every replica of the core must reply to a write and have every
 //! decided command.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_check::verdict::Level;
@@ -41,6 +42,9 @@ pub struct Outcome {
     pub coverage: Coverage,
     /// The result of the liveness phase.
     pub recovery: Recovery,
+    /// The share of the safety phase with progress: of its periods of one election timeout, those in which a client got
+    /// a reply. Periods are longer where clients pause longer, and end with the last operation that they may start.
+    pub progress: f64,
     /// The number of operations that clients started.
     pub operations: u64,
     /// The number of operations with a reply.
@@ -77,7 +81,8 @@ impl<F: Family> World<F> {
 
     /// Runs the liveness phase and all checks.
     pub(super) fn conclude(mut self) -> Outcome {
-        let recovery = if self.violation.is_none() { self.liveness() } else { Recovery::NotTried };
+        let core = self.violation.is_none().then(|| self.choose_core()).flatten();
+        let recovery = core.as_ref().map_or(Recovery::NotTried, |core| self.liveness(core));
         let mut judged = None;
         // Without final decisions no read is wrong: the comparison of the idle replicas has covered the rest.
         let judges = F::finality(&self.plan.options) != Finality::Probable;
@@ -91,7 +96,22 @@ impl<F: Family> World<F> {
                 Err(broken) => self.broken(broken),
             }
         }
+        if let Some(core) = core.filter(|_| self.violation.is_none()) {
+            self.run_trials(&core);
+        }
         self.finish(recovery, judged)
+    }
+
+    /// See [`Outcome::progress`].
+    fn progress(&self) -> f64 {
+        let (records, period) =
+            (&self.clients.records, self.plan.answer.max(self.plan.think * 2).as_nanos() as u64);
+        let last = records.get(self.plan.operations_max - 1).map(|last| last.invoked);
+        let periods = (Time::ZERO + self.plan.safety).min(last.unwrap_or(self.now)).0 / period;
+        let replies = records.iter().filter(|record| matches!(record.ended, Ended::Said(_)));
+        let busy: BTreeSet<u64> =
+            replies.map(|record| record.completed.0 / period).filter(|it| *it < periods).collect();
+        if periods == 0 { 1.0 } else { busy.len() as f64 / periods as f64 }
     }
 
     /// Ends the run.
@@ -103,6 +123,7 @@ impl<F: Family> World<F> {
             self.clients.records.iter().filter(|record| matches!(record.ended, Ended::Said(_))).count()
                 as u64;
         Outcome {
+            progress: self.progress(),
             violation: self.violation,
             hash: self.hash,
             simulated: self.now.since(Time::ZERO),
@@ -121,9 +142,8 @@ impl<F: Family> World<F> {
         }
     }
 
-    fn liveness(&mut self) -> Recovery {
+    fn liveness(&mut self, core: &[NodeId]) -> Recovery {
         self.calling = Calling::No;
-        let Some(core) = self.choose_core() else { return Recovery::NotTried };
         self.mend_everything();
         self.network.rates = self.plan.calm;
         let began = self.now;
@@ -131,10 +151,10 @@ impl<F: Family> World<F> {
             links: Vec::new(),
             text: format!("the core {core:?} is healed"),
         });
-        for id in &core {
+        for id in core {
             self.events.push(began + self.plan.election / 50, Event::Start { node: *id });
         }
-        self.break_the_rest(&core);
+        self.break_the_rest(core);
 
         self.calling = Calling::Probing;
         self.plan.think = self.plan.answer / 10;
@@ -148,19 +168,22 @@ impl<F: Family> World<F> {
         let end = began + self.plan.answer * LIVENESS_ELECTIONS_MAX;
         while self.now < end && self.violation.is_none() {
             self.run_until((self.now + self.plan.answer / 8).min(end));
-            if self.is_recovered(&core) {
+            if self.is_recovered(core) && self.untold().is_empty() {
                 let took = self.now.since(began);
                 self.calling = Calling::No;
                 self.run_until(self.now + self.plan.answer * 3);
-                self.compare(&core);
+                self.compare(core);
                 return Recovery::After(took);
             }
+        }
+        if self.violation.is_none() && self.is_recovered(core) {
+            self.broken(("a removed member is told", format!("{:?} still run", self.untold())));
         }
         if self.violation.is_none() {
             let silent: Vec<NodeId> =
                 self.probes.values().copied().filter(|id| !self.probed.contains(id)).collect();
             let behind: Vec<NodeId> =
-                core.iter().copied().filter(|id| !self.holds_everything(*id, &core)).collect();
+                core.iter().copied().filter(|id| !self.holds_everything(*id, core)).collect();
             self.broken((
                 "termination",
                 format!(
@@ -186,7 +209,7 @@ impl<F: Family> World<F> {
         }
         let running = self.nodes.iter().filter_map(|node| node.running.as_ref());
         let primaries = running.filter(|running| running.role == Role::Primary);
-        primaries.max_by_key(|running| running.term).map(|running| running.replica.status().members)
+        primaries.max_by_key(|running| running.term).map(|running| running.replica().status().members)
     }
 
     /// Whether a machine can be part of the core: neither it nor its disk is lost.
@@ -200,7 +223,7 @@ impl<F: Family> World<F> {
             self.nodes.iter().filter(|node| self.is_sound(node)).map(|node| node.id).collect();
         let liars = self.plan.liars.clone();
         healthy.retain(|id| !liars.contains(id));
-        if self.plan.faults.has(FaultKind::Members) {
+        if self.plan.changes_members() {
             // The quorum depends on changes in progress: heal all replicas.
             return Some(healthy);
         }
@@ -287,7 +310,7 @@ impl<F: Family> World<F> {
 
     fn holds_everything(&self, id: NodeId, core: &[NodeId]) -> bool {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return false };
-        let machine = running.replica.machine();
+        let machine = running.replica().machine();
         match (&machine.seen, F::finality(&self.plan.options)) {
             (None, _) => machine.count as usize >= self.ledger.len(),
             (Some(seen), Finality::Certain) => self.promised(core).all(|id| seen.contains(&id)),
@@ -337,7 +360,7 @@ impl<F: Family> World<F> {
                 .iter()
                 .filter(|id| counts(id))
                 .filter_map(|id| Some((*id, self.nodes[id.0 as usize - 1].running.as_ref()?)))
-                .map(|(id, running)| (id, running.replica.machine()))
+                .map(|(id, running)| (id, running.replica().machine()))
                 .collect();
             let Some((first, one)) = machines.first().copied() else { return };
             let same = |other: &Audited| other.seen == one.seen && other.contents() == one.contents();
@@ -356,7 +379,7 @@ impl<F: Family> World<F> {
                 self.counts.revoked += lost.len() as u64;
                 self.counts.estranged += estranged;
                 let admits = |node: &super::Node<F>| {
-                    node.running.as_ref().is_some_and(|running| F::admits_loss(running.replica.protocol()))
+                    node.running.as_ref().is_some_and(|running| F::admits_loss(running.replica().protocol()))
                 };
                 let admitted = match finality {
                     Finality::Certain => false,
@@ -383,7 +406,7 @@ impl<F: Family> World<F> {
     fn split(&self, core: &[NodeId]) -> (Vec<NodeId>, u64) {
         let estranged = |id: &NodeId| {
             let running = self.nodes[id.0 as usize - 1].running.as_ref();
-            running.is_some_and(|running| F::is_estranged(running.replica.protocol()))
+            running.is_some_and(|running| F::is_estranged(running.replica().protocol()))
         };
         let (apart, along): (Vec<NodeId>, Vec<NodeId>) = core.iter().copied().partition(estranged);
         (along, apart.len() as u64)
@@ -396,7 +419,7 @@ impl<F: Family> World<F> {
         let running = chosen.filter_map(|id| Some((*id, self.nodes[id.0 as usize - 1].running.as_ref()?)));
         running
             .map(|(id, running)| {
-                let machine = running.replica.machine();
+                let machine = running.replica().machine();
                 (id, machine.count, machine.state())
             })
             .collect()

@@ -16,8 +16,8 @@ impl<F: Family> World<F> {
         let finality = F::finality(&self.plan.options);
         let node = &mut self.nodes[id.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
-        let opening = running.replica.opening();
-        let applied = running.replica.applied();
+        let opening = running.replica().opening();
+        let applied = running.replica().applied();
         if opening == Opening::Closed {
             return;
         }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use synod_core::{NodeId, Protocol, Wire};
-use synod_replica::{Packet, Replica};
+use synod_node::Envelope;
+use synod_replica::Replica;
 use synod_wal::{Identity, Log};
 
 use super::{Body, CLUSTER, Event, MessageOf, World};
@@ -44,7 +45,7 @@ pub(crate) struct UnderWay<M> {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     /// `None` if its bytes were damaged on the way.
-    pub(crate) packet: Option<Packet<M>>,
+    pub(crate) packet: Option<Envelope<M>>,
 }
 
 impl<F: Family> World<F> {
@@ -74,7 +75,7 @@ impl<F: Family> World<F> {
             let durable = running.map_or(records.len(), |running| running.storage.kept().records);
             Still {
                 id: node.id,
-                replica: running.map(|running| &running.replica),
+                replica: running.map(|running| running.replica()),
                 paused: running.is_some() && node.paused_until > self.now,
                 stuck: node.stuck_until > self.now,
                 lies: self.plan.liars.contains(&node.id),
@@ -92,7 +93,7 @@ impl<F: Family> World<F> {
                 let packet = match body {
                     Body::Value(packet) => Some(packet.clone()),
                     Body::Frame(bytes, sum) if crc32c::crc32c(bytes) == *sum => {
-                        Packet::decode_all(bytes.clone()).ok()
+                        Envelope::decode_all(bytes.clone()).ok()
                     }
                     Body::Frame(..) => None,
                 };

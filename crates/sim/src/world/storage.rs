@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::{Awaiting, Frozen, Index, Lsn, NodeId, Protocol, Recovered, SnapshotRef, Wire};
+use synod_node::DiskEvent;
 use synod_replica::{Piece, TransferId};
 use synod_wal::{Identity, Incoming, Log, LogError, LogOptions, OnDamage};
 
@@ -30,15 +31,13 @@ pub(crate) enum SnapshotJob {
     Stage(Piece),
 }
 
-/// A completed job, for the replica.
-pub(crate) enum Notice {
-    Durable(Lsn),
-    Checkpointed(Index, Lsn),
-    Saved(SnapshotRef),
-    SaveFailed,
-    Staged { from: NodeId, transfer: TransferId, upto: u64 },
-    Installed { from: NodeId, transfer: TransferId, snapshot: SnapshotRef },
-    StageFailed { from: NodeId, transfer: TransferId },
+/// What the server stores in the file `applied`, which survives the process.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Noted {
+    /// The last applied position whose records are durable.
+    pub(crate) at: Index,
+    /// The log's next sequence number at its last sync before that.
+    pub(crate) sequence: u64,
 }
 
 /// The state of a worker after it was asked to start.
@@ -68,8 +67,9 @@ pub(crate) struct Storage<P: Protocol> {
     confirmed: Lsn,
     /// Applied positions whose records are not durable yet.
     applied: Awaiting<Index>,
-    /// Applied positions with durable records: the server stores this in a file that survives the process.
-    noted: Index,
+    noted: Noted,
+    /// The log's next sequence number at its last sync.
+    pub(crate) sequence: u64,
     receiving: Option<(NodeId, TransferId, Incoming)>,
 }
 
@@ -102,13 +102,14 @@ impl<P: Protocol> Storage<P> {
         disk: &SimDisk,
         node: NodeId,
         segment_bytes: u64,
-        noted: Index,
+        noted: Noted,
     ) -> Result<DiskContents<P>, LogError> {
         let identity = Identity { cluster: CLUSTER, node };
         let options = LogOptions {
             segment_bytes_first: segment_bytes,
             segment_bytes_max: segment_bytes * 4,
             on_damage: OnDamage::Refuse,
+            synced_before: noted.sequence,
         };
         let (log, recovery) = Log::open(Arc::new(disk.clone()), identity, options)?;
         let decode = |bytes: Bytes| P::Record::decode_all(bytes);
@@ -121,6 +122,7 @@ impl<P: Protocol> Storage<P> {
             ..DurableLog::default()
         };
         let storage = Storage {
+            sequence: log.next_sequence(),
             log,
             kept,
             before_checkpoint: 0,
@@ -135,7 +137,7 @@ impl<P: Protocol> Storage<P> {
             snapshot_busy: false,
             receiving: None,
         };
-        let recovered = Recovered { records, snapshot, applied: recovery.applied.max(noted) };
+        let recovered = Recovered { records, snapshot, applied: recovery.applied.max(noted.at) };
         Ok(DiskContents { storage, recovered, fresh: recovery.fresh, torn: recovery.torn.is_some() })
     }
 
@@ -165,15 +167,16 @@ impl<P: Protocol> Storage<P> {
     }
 
     /// Completes the log worker's job.
-    pub(crate) fn finish_log(&mut self, notices: &mut Vec<Notice>) -> Result<(), LogError> {
+    pub(crate) fn finish_log(&mut self, notices: &mut Vec<DiskEvent>) -> Result<(), LogError> {
         self.log_busy = false;
         if let Some(upto) = self.syncing.take() {
             self.log.sync_written()?;
+            self.sequence = self.log.next_sequence();
             self.kept.last = std::mem::take(&mut self.records_syncing);
             self.kept.unmarked += self.kept.last;
             self.kept.records += self.kept.last;
             self.confirm(upto);
-            notices.push(Notice::Durable(upto));
+            notices.push(DiskEvent::Durable(upto));
             return Ok(());
         }
         match self.log_jobs.front() {
@@ -191,7 +194,7 @@ impl<P: Protocol> Storage<P> {
                     DurableLog { snapshot: snapshot.at, records: records.len(), ..DurableLog::default() };
                 let (at, upto) = (snapshot.at, *upto);
                 self.confirm(upto);
-                notices.push(Notice::Checkpointed(at, upto));
+                notices.push(DiskEvent::Checkpointed(at, upto));
             }
             // On a full disk the log continues unchanged, and the next snapshot tries again.
             Some(LogJob::BeginCheckpoint) => match self.log.begin_checkpoint() {
@@ -212,7 +215,7 @@ impl<P: Protocol> Storage<P> {
                         self.kept.records += records.len();
                         self.kept.records -= self.before_checkpoint;
                         self.before_checkpoint = 0;
-                        notices.push(Notice::Checkpointed(snapshot.at, self.confirmed));
+                        notices.push(DiskEvent::Checkpointed(snapshot.at, self.confirmed));
                     }
                 }
             }
@@ -231,13 +234,13 @@ impl<P: Protocol> Storage<P> {
     fn confirm(&mut self, upto: Lsn) {
         self.confirmed = upto;
         while let Some(at) = self.applied.pop(upto) {
-            self.noted = at;
+            self.noted = Noted { at, sequence: self.sequence };
             self.log.note_applied(at);
         }
     }
 
     /// The applied position that survives a crash of the process.
-    pub(crate) fn noted(&self) -> Index {
+    pub(crate) fn noted(&self) -> Noted {
         self.noted
     }
 
@@ -286,12 +289,12 @@ impl<P: Protocol> Storage<P> {
     }
 
     /// Completes the snapshot worker's job.
-    pub(crate) fn finish_snapshot(&mut self, notices: &mut Vec<Notice>) -> Result<(), LogError> {
+    pub(crate) fn finish_snapshot(&mut self, notices: &mut Vec<DiskEvent>) -> Result<(), LogError> {
         self.snapshot_busy = false;
         match self.snapshot_jobs.pop_front() {
             Some(SnapshotJob::Save(at, frozen)) => match self.save(at, frozen) {
-                Ok(snapshot) => notices.push(Notice::Saved(snapshot)),
-                Err(LogError::NoSpace { .. }) => notices.push(Notice::SaveFailed),
+                Ok(snapshot) => notices.push(DiskEvent::Saved(snapshot)),
+                Err(LogError::NoSpace { .. }) => notices.push(DiskEvent::SaveFailed),
                 Err(error) => return Err(error),
             },
             Some(SnapshotJob::Stage(piece)) => {
@@ -302,7 +305,7 @@ impl<P: Protocol> Storage<P> {
                         LogError::NoSpace { .. } | LogError::NotAsSent { .. } | LogError::TooLarge { .. },
                     ) => {
                         self.receiving = None;
-                        notices.push(Notice::StageFailed { from, transfer });
+                        notices.push(DiskEvent::StageFailed(from, transfer));
                     }
                     Err(error) => return Err(error),
                 }
@@ -319,7 +322,7 @@ impl<P: Protocol> Storage<P> {
         Ok(writer.finish()?.to_ref())
     }
 
-    fn stage(&mut self, piece: Piece) -> Result<Notice, LogError> {
+    fn stage(&mut self, piece: Piece) -> Result<DiskEvent, LogError> {
         let Piece { from, transfer, at, total, offset, data, sum } = piece;
         if offset == 0 {
             self.receiving = None;
@@ -329,16 +332,14 @@ impl<P: Protocol> Storage<P> {
             Some((sender, name, incoming)) if (*sender, *name) == (from, transfer) => {
                 incoming.append(offset, &data)?;
             }
-            _ => return Ok(Notice::StageFailed { from, transfer }),
+            _ => return Ok(DiskEvent::StageFailed(from, transfer)),
         }
         let Some(sum) = sum else {
-            return Ok(Notice::Staged { from, transfer, upto: offset + data.len() as u64 });
+            return Ok(DiskEvent::Staged(from, transfer, offset + data.len() as u64));
         };
         match self.receiving.take() {
-            Some((.., incoming)) => {
-                Ok(Notice::Installed { from, transfer, snapshot: incoming.finish(sum)?.to_ref() })
-            }
-            None => Ok(Notice::StageFailed { from, transfer }),
+            Some((.., incoming)) => Ok(DiskEvent::Installed(from, transfer, incoming.finish(sum)?.to_ref())),
+            None => Ok(DiskEvent::StageFailed(from, transfer)),
         }
     }
 }

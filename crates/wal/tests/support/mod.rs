@@ -13,8 +13,12 @@ use synod_wal::{Disk, Identity, Log, LogError, LogOptions, MemoryDisk, OnDamage,
 pub(crate) const IDENTITY: Identity = Identity { cluster: 0x5ead, node: NodeId(3) };
 
 /// Small segments, so that a short run uses several.
-pub(crate) const OPTIONS: LogOptions =
-    LogOptions { segment_bytes_first: 4096, segment_bytes_max: 8192, on_damage: OnDamage::Refuse };
+pub(crate) const OPTIONS: LogOptions = LogOptions {
+    segment_bytes_first: 4096,
+    segment_bytes_max: 8192,
+    on_damage: OnDamage::Refuse,
+    synced_before: 0,
+};
 
 /// Record `n`: the number, then padding whose length and bytes depend on it. Every fifth is padded with zeros.
 #[derive(Clone, Debug)]

@@ -60,6 +60,10 @@ impl Family for Simulated<MultiPaxos> {
         options
     }
 
+    fn timing(options: &Options) -> Option<(Duration, Duration)> {
+        Some((options.heartbeat, options.election_timeout))
+    }
+
     fn election_timeout(options: &Options) -> Duration {
         options.election_timeout + options.election_jitter
     }

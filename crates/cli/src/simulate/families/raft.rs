@@ -76,6 +76,10 @@ impl Family for Simulated<Raft> {
         options
     }
 
+    fn timing(options: &Options) -> Option<(Duration, Duration)> {
+        Some((options.heartbeat, options.election_timeout))
+    }
+
     fn election_timeout(options: &Options) -> Duration {
         options.election_timeout + options.election_jitter
     }

@@ -16,7 +16,7 @@ const CONNECTION_PAUSE: Duration = Duration::from_micros(120);
 const GATHERING_MAX: Duration = Duration::from_millis(4);
 
 /// The time from a wake-up of so many watch streams, on so many connections, until the next one.
-pub(super) fn pause_after(streams: usize, connections: usize) -> Duration {
+pub(crate) fn pause_after(streams: usize, connections: usize) -> Duration {
     let pause = |count, min, each| if count < min { Duration::ZERO } else { each * count as u32 };
     let writing = pause(connections, CONNECTIONS_MIN, CONNECTION_PAUSE).min(GATHERING_MAX);
     writing.max(pause(streams, STREAMS_MIN, STREAM_PAUSE))

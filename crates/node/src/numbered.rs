@@ -7,19 +7,19 @@ use std::collections::VecDeque;
 /// Values by number. It takes room for every number from the lowest present one to the highest.
 ///
 /// Invariant: the first slot, if there is one, has a value.
-pub(super) struct Numbered<T> {
+pub(crate) struct Numbered<T> {
     /// The number of the first slot.
     first: u64,
     slots: VecDeque<Option<T>>,
 }
 
 impl<T> Numbered<T> {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Numbered { first: 0, slots: VecDeque::new() }
     }
 
     /// Adds a value whose number is above all earlier ones.
-    pub(super) fn push(&mut self, number: u64, value: T) {
+    pub(crate) fn push(&mut self, number: u64, value: T) {
         if self.slots.is_empty() {
             self.first = number;
         }
@@ -30,11 +30,11 @@ impl<T> Numbered<T> {
         self.slots.push_back(Some(value));
     }
 
-    pub(super) fn get(&self, number: u64) -> Option<&T> {
+    pub(crate) fn get(&self, number: u64) -> Option<&T> {
         self.slots.get(self.place(number)?)?.as_ref()
     }
 
-    pub(super) fn remove(&mut self, number: u64) -> Option<T> {
+    pub(crate) fn remove(&mut self, number: u64) -> Option<T> {
         let value = self.slots.get_mut(self.place(number)?)?.take();
         while self.slots.pop_front_if(|slot| slot.is_none()).is_some() {
             self.first += 1;
@@ -42,13 +42,8 @@ impl<T> Numbered<T> {
         value
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
-    }
-
-    /// The numbers that are present, ascending.
-    pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
-        (self.first..).zip(&self.slots).filter_map(|(number, slot)| slot.is_some().then_some(number))
     }
 
     fn place(&self, number: u64) -> Option<usize> {
@@ -81,7 +76,6 @@ mod tests {
                 assert_eq!(map.get(number), tree.get(&number));
                 assert_eq!(map.remove(number), tree.remove(&number));
             }
-            assert!(map.numbers().eq(tree.keys().copied()));
             assert_eq!(map.is_empty(), tree.is_empty());
         }
     }

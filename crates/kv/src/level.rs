@@ -1,0 +1,81 @@
+//! Feature levels: which release knows which commands.
+//!
+//! Members announce their level when they connect. A command is proposed only when all of them know it, because one
+//! that does not would have to stop.
+
+use synod_core::WireError;
+
+use crate::op_wire::{AUTH, SIGNED};
+use crate::{OpError, Store};
+
+/// What a release understands; each level includes the lower ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Level(pub u64);
+
+impl Level {
+    /// Releases that announce nothing. Some of them know users, but they cannot be told from the others.
+    pub const UNANNOUNCED: Level = Level(0);
+    /// Users and roles; membership changes that the coordinator checks.
+    pub const USERS: Level = Level(1);
+    /// This release.
+    pub const CURRENT: Level = Level::USERS;
+
+    /// The level that the command with this payload needs.
+    #[must_use]
+    pub fn of_command(payload: &[u8]) -> Level {
+        match payload.first() {
+            Some(&(AUTH | SIGNED)) => Level::USERS,
+            _ => Level::UNANNOUNCED,
+        }
+    }
+}
+
+impl Store {
+    /// The highest level of a command that has changed this state.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        if self.auth().is_unused() { Level::UNANNOUNCED } else { Level::USERS }
+    }
+}
+
+/// Every release refuses a command over a limit alike, so a client cannot stop members with one.
+impl From<WireError> for OpError {
+    fn from(error: WireError) -> OpError {
+        if error.is_over_limit() { OpError::Malformed } else { OpError::UnknownCommand }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_core::{Audience, Command, CommandId, Index, Machine, NodeId};
+
+    use super::*;
+    use crate::auth::AuthOp;
+    use crate::op::Op;
+    use crate::txn_wire::TXN;
+
+    fn stops_the_member(store: &mut Store, payload: &[u8]) -> bool {
+        let id = CommandId { origin: NodeId(1), number: 1 };
+        let command = Command { id, payload: payload.to_vec().into() };
+        Store::is_unknown(&store.apply(Index(1), &command, Audience::None))
+    }
+
+    /// A new operation or a new field stops a member; a transaction that is nested too deeply does not.
+    #[test]
+    fn unknown_commands_are_not_skipped() {
+        let (mut store, known) = (Store::new(), Op::Compact { revision: 1 }.payload());
+        assert!(!stops_the_member(&mut store, &known));
+        assert!(stops_the_member(&mut store, &[200, 1]));
+        assert!(stops_the_member(&mut store, &[&known[..], &[1]].concat()));
+        assert!(!stops_the_member(&mut store, &[TXN, 0, 1].repeat(1000)));
+    }
+
+    /// The first role raises the store's level to that of its command.
+    #[test]
+    fn users_raise_the_level() {
+        let (mut store, role) = (Store::new(), Op::Auth(AuthOp::RoleAdd { role: "r".into() }).payload());
+        assert_eq!((store.level(), Level::of_command(&role)), (Level::UNANNOUNCED, Level::USERS));
+        stops_the_member(&mut store, &role);
+        assert_eq!(store.level(), Level::USERS);
+    }
+}

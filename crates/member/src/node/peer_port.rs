@@ -1,0 +1,77 @@
+//! The node behind the peer port: queues what peers send, and writes the port's HTTP pages.
+
+use bytes::Bytes;
+use synod_core::NodeId;
+use synod_front::backend::{Backend, MemberInfo};
+use synod_front::service::ETCD_VERSION;
+use synod_kv::op::MemberAttributes;
+use synod_node::{Greeting, LinkEvent, Rejection};
+use tokio::sync::oneshot;
+
+use super::Handle;
+use super::inbox::Event;
+use crate::transport::{Answering, Inbound};
+
+/// The node may have ended; its events are then dropped.
+impl Inbound for Handle {
+    fn admit(&self, greeting: Greeting, answer: oneshot::Sender<Result<(), Rejection>>) {
+        let _ = self.inbox().push(Event::Greeting(greeting, answer));
+    }
+
+    fn link(&self, peer: NodeId, event: LinkEvent) {
+        let _ = self.inbox().push(Event::Link(peer, event));
+    }
+
+    fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>) {
+        let _ = self.inbox().push(Event::Peer(from, std::mem::take(messages)));
+    }
+
+    fn version_json(&self) -> String {
+        let minor = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(minor, _)| minor);
+        format!("{{\"etcdserver\":\"{ETCD_VERSION}\",\"etcdcluster\":\"{minor}.0\"}}")
+    }
+
+    fn hash_json(&self, revision: i64) -> Answering {
+        Box::pin(super::corruption::page(self.clone(), revision))
+    }
+
+    fn cluster_json(&self) -> String {
+        let mut members = self.members();
+        let store = self.0.store.read();
+        members.extend(self.0.joining.read().iter().map(|id| self.0.describe(&store, *id, false)));
+        let described = |member: &MemberInfo| {
+            let started = store.members().get(&member.id.0).is_some_and(MemberAttributes::has_started);
+            serde_json::json!({
+                "id": format!("{:x}", member.id.0),
+                "name": member.name,
+                "peerURLs": member.peer_urls,
+                "started": started,
+            })
+        };
+        let founders: Vec<_> = self.0.founders.iter().map(described).collect();
+        let members: Vec<_> = members.iter().map(described).collect();
+        let page = serde_json::json!({
+            "cluster": format!("{:x}", self.0.identity.cluster),
+            "protocol": self.0.contract.protocol,
+            "founders": founders,
+            "members": members,
+        });
+        page.to_string() + "\n"
+    }
+
+    fn members_json(&self) -> String {
+        let members: Vec<_> = self
+            .members()
+            .into_iter()
+            .map(|member| {
+                serde_json::json!({
+                    "id": member.id.0,
+                    "peerURLs": member.peer_urls,
+                    "name": member.name,
+                    "clientURLs": member.client_urls,
+                })
+            })
+            .collect();
+        serde_json::Value::from(members).to_string() + "\n"
+    }
+}

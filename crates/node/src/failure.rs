@@ -1,0 +1,114 @@
+//! Why a request fails, and why a member stops.
+
+use synod_core::{NodeId, Refusal};
+use synod_replica::Halt;
+
+use crate::Decline;
+
+/// Why a node cannot continue.
+#[derive(Debug, thiserror::Error)]
+pub enum Stop {
+    /// It was removed from the cluster.
+    #[error("this member was removed from the cluster")]
+    Removed,
+    /// Its state machine cannot follow the log.
+    #[error("{0}")]
+    Halted(#[from] Halt),
+}
+
+/// Why the node could not carry out a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// There is no known leader.
+    NoLeader,
+    /// Only the leader can do this.
+    NotLeader,
+    /// The leader changed before the outcome was known.
+    LeaderChanged,
+    /// Too many proposals are in flight; this one was not queued.
+    Busy,
+    /// This member is stopping, or was removed from the cluster.
+    Stopped,
+    /// No outcome in time; the command may still be applied.
+    TimedOut(Cause),
+    /// The transfer target cannot become leader.
+    BadTransferee,
+    /// The leadership transfer timed out.
+    TransferTimedOut,
+    /// The change would leave too few voters, or too few running ones.
+    NotEnoughStarted,
+    /// The change would leave no quorum of connected members.
+    Unhealthy,
+    /// The learner's log is too far behind for a promotion.
+    LearnerNotReady,
+    /// The member to promote is not a learner.
+    NoLearner,
+    /// The member does not exist.
+    NoMember,
+    /// Another member has one of these peer URLs.
+    UrlTaken,
+    /// The cluster has as many learners as it may.
+    TooManyLearners,
+    /// The cluster has as many members as it may.
+    TooManyMembers,
+    /// This member may not know the command.
+    OlderMember(NodeId),
+    /// The command exceeds the log's record size.
+    TooLarge,
+    /// The protocol does not support this; the text says what it lacks.
+    Unsupported(&'static str),
+    /// This replica did not reach the session's position in time.
+    Behind,
+    /// The session's position belongs to another protocol.
+    BadPlace(String),
+    /// Too few members gave the same answer in time; the text lists the answers.
+    NoAgreement(String),
+    /// Reading or writing the disk or a snapshot failed.
+    Io(String),
+}
+
+/// The probable reason for a proposal's or read barrier's timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// Unknown.
+    Plain,
+    /// The leader was lost meanwhile.
+    LeaderLost,
+    /// A quorum was unreachable throughout.
+    ConnectionLost,
+    /// The command was committed, but not applied in time.
+    Applying,
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Failure {
+        match refusal {
+            Refusal::NoLeader => Failure::NoLeader,
+            Refusal::NotLeader { .. } => Failure::NotLeader,
+            Refusal::LeaderChanged => Failure::LeaderChanged,
+            Refusal::Busy => Failure::Busy,
+            Refusal::Stopped => Failure::Stopped,
+            Refusal::Unsupported(what) => Failure::Unsupported(what),
+            Refusal::Invalid(_) => Failure::BadTransferee,
+        }
+    }
+}
+
+impl From<Decline> for Failure {
+    fn from(decline: Decline) -> Failure {
+        match decline {
+            Decline::Busy => Failure::TimedOut(Cause::Plain),
+            Decline::NotEnoughStarted => Failure::NotEnoughStarted,
+            Decline::Unsupported => {
+                Failure::Unsupported("synod: this protocol does not support that membership change")
+            }
+            Decline::NotReady => Failure::LearnerNotReady,
+            Decline::NoLearner => Failure::NoLearner,
+            Decline::Unhealthy => Failure::Unhealthy,
+            Decline::NoMember => Failure::NoMember,
+            Decline::UrlTaken => Failure::UrlTaken,
+            Decline::TooManyLearners => Failure::TooManyLearners,
+            Decline::TooManyMembers => Failure::TooManyMembers,
+        }
+    }
+}

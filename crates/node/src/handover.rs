@@ -1,0 +1,78 @@
+//! Transfers of leadership: to a member that a client names, or to the best one before this member stops.
+
+use synod_core::{Described, NodeId, Refusal, Time};
+
+use crate::waiters::Reader;
+use crate::{Failure, HasStore, Host, Node};
+
+/// A leadership transfer in progress.
+pub(crate) struct Handover<W> {
+    to: NodeId,
+    /// The members to try if the protocol does not accept `to`, the best one last.
+    others: Vec<NodeId>,
+    pub(crate) waiter: W,
+    pub(crate) deadline: Time,
+}
+
+impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+    /// Transfers leadership to `to`, and waits until it has taken over.
+    pub fn move_leader(&mut self, now: Time, to: NodeId, waiter: H::Waiter) {
+        self.observe(now);
+        let outcome = if !self.leads() {
+            Err(Failure::NotLeader)
+        } else if to == self.id() {
+            Ok(())
+        } else if !self.roster.latest().voters.contains(&to) {
+            Err(Failure::BadTransferee)
+        } else {
+            return self.begin_handover(now, to, Vec::new(), waiter);
+        };
+        self.outside.host.released(waiter, outcome);
+    }
+
+    /// Transfers leadership to the responsive voter with the most complete log, if this member leads and there is one.
+    pub fn hand_over(&mut self, now: Time, waiter: H::Waiter) {
+        self.observe(now);
+        let (voters, timeout) = (&self.roster.latest().voters, self.settings.election_timeout);
+        let mut heirs: Vec<_> = self.seen.peers.iter().filter(|peer| voters.contains(&peer.id)).collect();
+        heirs.retain(|peer| self.leads() && peer.silent.is_some_and(|silent| silent < timeout));
+        heirs.sort_by_key(|peer| peer.matched);
+        let mut others: Vec<NodeId> = heirs.iter().map(|peer| peer.id).collect();
+        match others.pop() {
+            Some(to) => self.begin_handover(now, to, others, waiter),
+            None => self.outside.host.released(waiter, Ok(())),
+        }
+    }
+
+    fn begin_handover(&mut self, now: Time, to: NodeId, others: Vec<NodeId>, waiter: H::Waiter) {
+        if self.handover.is_some() {
+            return self.outside.host.released(waiter, Err(Failure::TransferTimedOut));
+        }
+        tracing::info!(%to, "leadership transfer starting");
+        self.handover =
+            Some(Handover { to, others, waiter, deadline: now + self.settings.election_timeout * 2 });
+        self.replica.transfer_leadership(now, to);
+        self.is_flush_due = true;
+    }
+
+    pub(crate) fn settle_handover(&mut self, now: Time) {
+        let Some(Handover { to, mut others, waiter, deadline }) = self.handover.take() else { return };
+        let failure = match self.outside.declined.take() {
+            _ if self.seen.standing.leader == Some(to) => {
+                tracing::info!(%to, "leadership transfer finished");
+                // This member may know the outcome before the new leader does. A barrier shows that it works.
+                return self.readers.push(Reader::Handover(waiter));
+            }
+            // PBFT has a fixed order of primaries, and primary-backup accepts only the backups of its view.
+            Some(Refusal::Invalid(_)) if let Some(next) = others.pop() => {
+                return self.begin_handover(now, next, others, waiter);
+            }
+            Some(Refusal::Busy) => Failure::TransferTimedOut,
+            Some(reason) => reason.into(),
+            None if now >= deadline => Failure::TransferTimedOut,
+            None => return self.handover = Some(Handover { to, others, waiter, deadline }),
+        };
+        tracing::info!(%to, ?failure, "leadership transfer failed");
+        self.outside.host.released(waiter, Err(failure));
+    }
+}

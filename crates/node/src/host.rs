@@ -1,0 +1,96 @@
+//! What a node needs from the program that runs it.
+
+use std::collections::BTreeSet;
+
+use synod_core::{Command, CommandId, Index, Lsn, Machine, Members, NodeId, Protocol, Refusal, SnapshotRef};
+use synod_kv::Store;
+use synod_replica::{Io, TransferId};
+
+use crate::{Envelope, Failure, KnownPeers, MemberReply};
+
+/// The environment of a node. No call blocks or fails.
+pub trait Host<P: Protocol, M: Machine>: Io<P, M> + Callers<Reply = M::Reply> {
+    /// Sends a request or a response to a peer; it may be lost.
+    fn post(&mut self, to: NodeId, envelope: Envelope<P::Message>);
+
+    /// Stores `peers` for the next start, and keeps connections with exactly those that are not `barred`.
+    fn set_peers(&mut self, peers: &KnownPeers, barred: &BTreeSet<NodeId>);
+
+    /// Something happened that needs no action.
+    fn report(&mut self, report: Report<'_>);
+}
+
+/// The clients that wait for a node. Each gets exactly one outcome.
+pub trait Callers {
+    /// The result of an applied command.
+    type Reply;
+    /// A client that waits for a command.
+    type Writer;
+    /// A client that waits for a read barrier, a session's position or a leadership transfer.
+    type Waiter;
+    /// A client that waits for the coordinator's response.
+    type Requester;
+
+    /// Delivers the outcome of a command with a payload of this size.
+    fn written(&mut self, writer: Self::Writer, payload_bytes: usize, outcome: Result<Self::Reply, Failure>);
+
+    /// Ends a wait.
+    fn released(&mut self, waiter: Self::Waiter, outcome: Result<(), Failure>);
+
+    /// Delivers the coordinator's response.
+    fn answered(&mut self, requester: Self::Requester, outcome: Result<MemberReply, Failure>);
+
+    /// Whether this client has disconnected, so that its command is not retried.
+    fn is_gone(&self, _writer: &Self::Writer) -> bool {
+        false
+    }
+}
+
+/// A state machine that contains the store.
+pub trait HasStore: Machine {
+    /// Runs `work` with the store, to read it or to change what is not replicated.
+    fn with_store<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R;
+}
+
+/// An event for metrics, traces and oracles.
+#[derive(Clone, Copy, Debug)]
+pub enum Report<'a> {
+    /// A command is given to the protocol, for the first time or after a refusal.
+    Proposed(&'a Command),
+    /// This attempt at a command was not decided, and never will be.
+    Refused(CommandId, &'a Refusal),
+    /// The protocol did not begin a membership change or a leadership transfer.
+    Declined(&'a Refusal),
+    /// This command revokes this lease, which has expired.
+    Expiring(CommandId, i64),
+    /// This configuration was delivered at this position.
+    Configured(Index, &'a Members),
+    /// The membership has changed.
+    Members {
+        /// The configuration that is decided and in use.
+        in_force: &'a Members,
+        /// The newest one, which may not be decided yet.
+        latest: &'a Members,
+    },
+    /// The cluster knows this member's name and URLs.
+    Published,
+}
+
+/// The end of a job of the disk.
+#[derive(Debug)]
+pub enum DiskEvent {
+    /// All records up to this one are durable.
+    Durable(Lsn),
+    /// The log was truncated to the snapshot at this index, and all records up to this one are durable.
+    Checkpointed(Index, Lsn),
+    /// A snapshot was saved.
+    Saved(SnapshotRef),
+    /// A snapshot could not be saved; the log continues.
+    SaveFailed,
+    /// A peer's snapshot was written up to this offset.
+    Staged(NodeId, TransferId, u64),
+    /// A peer's snapshot is complete and verified.
+    Installed(NodeId, TransferId, SnapshotRef),
+    /// A peer's snapshot could not be written.
+    StageFailed(NodeId, TransferId),
+}

@@ -1,0 +1,55 @@
+//! A cluster member without input or output.
+//!
+//! A [`Node`] wraps a replica and makes every decision of a member: which peers it admits, which commands the cluster
+//! may use, whether a membership change is allowed, when a request is retried or times out, when a lease expires. The
+//! server and the simulator both drive it, and differ only in their [`Host`]: sockets, files, threads and clocks.
+//!
+//! ```text
+//! propose / read / request / receive / admit / link / disk / tick     any number, in any order
+//! flush(now)                                                          once: effects go to the host
+//! deadline()                                                          when to tick and flush at the latest
+//! ```
+//!
+//! | module | what |
+//! |---|---|
+//! | `node`, `outside` | inputs, the order of a flush, and the replica's effects |
+//! | `host`, `settings` | what a node needs |
+//! | `waiters`, `requests` | waiting clients, and their retries |
+//! | `standing` | the leader, the coordinator, a stalled disk |
+//! | `roster`, `peers`, `gate` | addresses, admission, feature levels, removed members |
+//! | `changes`, `checks` | membership changes |
+//! | `leases`, `handover`, `sessions`, `publishing` | one task each |
+//! | `message` | what members send each other |
+//!
+//! Floor 2: knows core, replica and the store.
+
+mod changes;
+mod checks;
+mod failure;
+mod gate;
+mod handover;
+mod host;
+mod leases;
+mod message;
+pub mod mutants;
+mod node;
+mod numbered;
+mod outside;
+mod peers;
+mod publishing;
+mod requests;
+mod roster;
+mod sessions;
+mod settings;
+mod standing;
+mod waiters;
+
+pub use checks::MEMBERS_MAX;
+pub use failure::{Cause, Failure, Stop};
+pub use host::{Callers, DiskEvent, HasStore, Host, Report};
+pub use message::{Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest};
+pub use node::Node;
+pub use roster::{Greeting, KnownPeers, LinkEvent, Rejection};
+pub use sessions::Place;
+pub use settings::Settings;
+pub use standing::Standing;

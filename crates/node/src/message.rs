@@ -1,0 +1,372 @@
+//! What members send each other: the replica's packets, and requests for the coordinator with their responses.
+//!
+//! The first byte of an envelope tells them apart. Releases that announce no level know all of this but
+//! [`MemberRequest::Change`] and the reasons from [`Decline::NoMember`] on.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use synod_core::wire::{Reader, put_bytes, put_u64};
+use synod_core::{Change, NodeId, Wire, WireError};
+use synod_replica::Packet;
+
+/// Peer URLs in a request.
+const URLS_MAX: u64 = 64;
+
+/// A request for the coordinator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberRequest {
+    /// Renew this lease.
+    Renew(i64),
+    /// The remaining time of this lease.
+    TimeLeft(i64),
+    /// Check and make a membership change.
+    Change(MemberChange),
+    /// Change the configuration, after the sender has published the address. Only from or to an older release.
+    Reconfigure(Change, Guard),
+}
+
+/// A membership change, with the rules of the member that a client asked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberChange {
+    /// The change.
+    pub edit: Edit,
+    /// Its condition.
+    pub guard: Guard,
+    /// The number of learners that the cluster may have.
+    pub learners_max: usize,
+    /// Whether it was sent before, and may have taken effect.
+    pub is_repeat: bool,
+}
+
+/// What a client wants changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Edit {
+    /// Adds a member.
+    Add {
+        /// A new ID.
+        id: NodeId,
+        /// Its addresses.
+        peer_urls: Vec<String>,
+        /// Whether it has no vote.
+        is_learner: bool,
+    },
+    /// Gives a learner a vote.
+    Promote(NodeId),
+    /// Removes a member.
+    Remove(NodeId),
+    /// Changes a member's addresses.
+    Update {
+        /// The member.
+        id: NodeId,
+        /// Its new addresses.
+        peer_urls: Vec<String>,
+    },
+}
+
+/// The condition for a membership change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Guard {
+    /// A quorum of connected members must remain.
+    Quorum,
+    /// No condition: `--strict-reconfig-check=false`.
+    None,
+}
+
+impl Edit {
+    /// The member that it is about.
+    #[must_use]
+    pub fn member(&self) -> NodeId {
+        let (Edit::Add { id, .. } | Edit::Promote(id) | Edit::Remove(id) | Edit::Update { id, .. }) = self;
+        *id
+    }
+
+    /// The change of the protocol's configuration, if any.
+    #[must_use]
+    pub fn change(&self) -> Option<Change> {
+        match *self {
+            Edit::Add { id, is_learner: true, .. } => Some(Change::AddLearner(id)),
+            Edit::Add { id, .. } | Edit::Promote(id) => Some(Change::AddVoter(id)),
+            Edit::Remove(id) => Some(Change::Remove(id)),
+            Edit::Update { .. } => None,
+        }
+    }
+}
+
+impl MemberChange {
+    /// The meaning of [`MemberRequest::Reconfigure`], without the address.
+    pub(crate) fn published(change: Change, guard: Guard) -> MemberChange {
+        let edit = match change {
+            Change::AddLearner(id) => Edit::Add { id, peer_urls: Vec::new(), is_learner: true },
+            Change::AddVoter(id) => Edit::Add { id, peer_urls: Vec::new(), is_learner: false },
+            Change::Remove(id) => Edit::Remove(id),
+        };
+        MemberChange { edit, guard, learners_max: usize::MAX, is_repeat: true }
+    }
+}
+
+/// The coordinator's response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberReply {
+    /// The lease does not exist.
+    NoLease,
+    /// The lease exists.
+    Lives {
+        /// Its remaining time.
+        remaining: Duration,
+        /// The granted TTL, in seconds.
+        granted: i64,
+    },
+    /// The member is not the coordinator.
+    NotLeader,
+    /// The change is in force.
+    Changed,
+    /// The change was refused.
+    Declined(Decline),
+}
+
+/// Why a configuration change was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decline {
+    /// It did not end in time, and may still take effect.
+    Busy,
+    /// Too few voters would remain, or too few that have started.
+    NotEnoughStarted,
+    /// The protocol does not support this change.
+    Unsupported,
+    /// The learner lags too far behind.
+    NotReady,
+    /// The member is not a learner.
+    NoLearner,
+    /// It would leave no quorum of connected members.
+    Unhealthy,
+    /// The member does not exist.
+    NoMember,
+    /// Another member has one of the URLs.
+    UrlTaken,
+    /// The cluster has as many learners as it may.
+    TooManyLearners,
+    /// The cluster has as many members as it may.
+    TooManyMembers,
+}
+
+impl MemberReply {
+    /// The nearest response that a release without a level can read.
+    pub(crate) fn for_older(self) -> MemberReply {
+        match self {
+            MemberReply::Declined(Decline::NoMember) => MemberReply::Declined(Decline::NoLearner),
+            MemberReply::Declined(why) if why as u8 > Decline::Unhealthy as u8 => {
+                MemberReply::Declined(Decline::Unhealthy)
+            }
+            other => other,
+        }
+    }
+}
+
+const DECLINES: [Decline; 10] = [
+    Decline::Busy,
+    Decline::NotEnoughStarted,
+    Decline::Unsupported,
+    Decline::NotReady,
+    Decline::NoLearner,
+    Decline::Unhealthy,
+    Decline::NoMember,
+    Decline::UrlTaken,
+    Decline::TooManyLearners,
+    Decline::TooManyMembers,
+];
+
+/// A message to a peer.
+#[derive(Clone, Debug)]
+pub enum Envelope<M> {
+    /// A message of the replica.
+    Packet(Packet<M>),
+    /// A request with its number.
+    Request(u64, MemberRequest),
+    /// The response to the request with this number.
+    Reply(u64, MemberReply),
+}
+
+impl Wire for MemberRequest {
+    fn encode(&self, out: &mut BytesMut) {
+        let (tag, number) = match self {
+            MemberRequest::Renew(lease) => (0, *lease as u64),
+            MemberRequest::TimeLeft(lease) => (1, *lease as u64),
+            MemberRequest::Reconfigure(Change::AddLearner(node), Guard::Quorum) => (2, node.0),
+            MemberRequest::Reconfigure(Change::AddVoter(node), Guard::Quorum) => (3, node.0),
+            MemberRequest::Reconfigure(Change::Remove(node), Guard::Quorum) => (4, node.0),
+            MemberRequest::Reconfigure(Change::AddLearner(node), Guard::None) => (5, node.0),
+            MemberRequest::Reconfigure(Change::AddVoter(node), Guard::None) => (6, node.0),
+            MemberRequest::Reconfigure(Change::Remove(node), Guard::None) => (7, node.0),
+            MemberRequest::Change(change) => (8, change.edit.member().0),
+        };
+        out.extend_from_slice(&[tag]);
+        put_u64(out, number);
+        if let MemberRequest::Change(change) = self {
+            encode_change(change, out);
+        }
+    }
+
+    fn decode(from: &mut Reader) -> Result<Self, WireError> {
+        let tag = from.u8("request")?;
+        let number = from.u64("lease or member")?;
+        let node = NodeId(number);
+        match tag {
+            0 => Ok(MemberRequest::Renew(number as i64)),
+            1 => Ok(MemberRequest::TimeLeft(number as i64)),
+            2 => Ok(MemberRequest::Reconfigure(Change::AddLearner(node), Guard::Quorum)),
+            3 => Ok(MemberRequest::Reconfigure(Change::AddVoter(node), Guard::Quorum)),
+            4 => Ok(MemberRequest::Reconfigure(Change::Remove(node), Guard::Quorum)),
+            5 => Ok(MemberRequest::Reconfigure(Change::AddLearner(node), Guard::None)),
+            6 => Ok(MemberRequest::Reconfigure(Change::AddVoter(node), Guard::None)),
+            7 => Ok(MemberRequest::Reconfigure(Change::Remove(node), Guard::None)),
+            8 => decode_change(node, from).map(MemberRequest::Change),
+            other => Err(WireError::Invalid { what: "request", value: other.into(), allowed: "0 to 8" }),
+        }
+    }
+}
+
+/// Everything of a change but its member.
+fn encode_change(change: &MemberChange, out: &mut BytesMut) {
+    let (kind, urls): (u8, &[String]) = match &change.edit {
+        Edit::Add { peer_urls, is_learner, .. } => (u8::from(*is_learner), peer_urls),
+        Edit::Promote(_) => (2, &[]),
+        Edit::Remove(_) => (3, &[]),
+        Edit::Update { peer_urls, .. } => (4, peer_urls),
+    };
+    out.extend_from_slice(&[kind, u8::from(change.guard == Guard::Quorum), u8::from(change.is_repeat)]);
+    put_u64(out, change.learners_max as u64);
+    put_u64(out, urls.len() as u64);
+    urls.iter().for_each(|url| put_bytes(out, url.as_bytes()));
+}
+
+fn decode_change(id: NodeId, from: &mut Reader) -> Result<MemberChange, WireError> {
+    let kind = from.u8("kind of change")?;
+    let guard = if from.flag("guard")? { Guard::Quorum } else { Guard::None };
+    let is_repeat = from.flag("repeat")?;
+    let learners_max = usize::try_from(from.u64("learners")?).unwrap_or(usize::MAX);
+    let text = |url: Bytes| String::from_utf8_lossy(&url).into_owned();
+    let urls = (0..from.count("peer URLs", URLS_MAX)?).map(|_| from.bytes("peer URL").map(text));
+    let peer_urls = urls.collect::<Result<_, _>>()?;
+    let edit = match kind {
+        0 | 1 => Edit::Add { id, peer_urls, is_learner: kind == 1 },
+        2 => Edit::Promote(id),
+        3 => Edit::Remove(id),
+        4 => Edit::Update { id, peer_urls },
+        other => {
+            return Err(WireError::Invalid {
+                what: "kind of change",
+                value: other.into(),
+                allowed: "0 to 4",
+            });
+        }
+    };
+    Ok(MemberChange { edit, guard, learners_max, is_repeat })
+}
+
+impl Wire for MemberReply {
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            MemberReply::NoLease => out.extend_from_slice(&[0]),
+            MemberReply::Lives { remaining, granted } => {
+                out.extend_from_slice(&[1]);
+                put_u64(out, u64::try_from(remaining.as_nanos()).unwrap_or(u64::MAX));
+                put_u64(out, *granted as u64);
+            }
+            MemberReply::NotLeader => out.extend_from_slice(&[2]),
+            MemberReply::Changed => out.extend_from_slice(&[3]),
+            MemberReply::Declined(why) => out.extend_from_slice(&[4, *why as u8]),
+        }
+    }
+
+    fn decode(from: &mut Reader) -> Result<Self, WireError> {
+        match from.u8("response")? {
+            0 => Ok(MemberReply::NoLease),
+            1 => {
+                let remaining = Duration::from_nanos(from.u64("remaining time")?);
+                Ok(MemberReply::Lives { remaining, granted: from.u64("granted time")? as i64 })
+            }
+            2 => Ok(MemberReply::NotLeader),
+            3 => Ok(MemberReply::Changed),
+            4 => {
+                let why = from.u8("reason")?;
+                let known = DECLINES.get(usize::from(why)).copied().map(MemberReply::Declined);
+                known.ok_or(WireError::Invalid { what: "reason", value: why.into(), allowed: "0 to 9" })
+            }
+            other => Err(WireError::Invalid { what: "response", value: other.into(), allowed: "0 to 4" }),
+        }
+    }
+}
+
+impl<M: Wire> Wire for Envelope<M> {
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            Envelope::Packet(packet) => {
+                out.extend_from_slice(&[0]);
+                packet.encode(out);
+            }
+            Envelope::Request(number, request) => {
+                out.extend_from_slice(&[1]);
+                put_u64(out, *number);
+                request.encode(out);
+            }
+            Envelope::Reply(number, reply) => {
+                out.extend_from_slice(&[2]);
+                put_u64(out, *number);
+                reply.encode(out);
+            }
+        }
+    }
+
+    fn decode(from: &mut Reader) -> Result<Self, WireError> {
+        match from.u8("envelope")? {
+            0 => Ok(Envelope::Packet(Packet::decode(from)?)),
+            1 => Ok(Envelope::Request(from.u64("request's number")?, MemberRequest::decode(from)?)),
+            2 => Ok(Envelope::Reply(from.u64("request's number")?, MemberReply::decode(from)?)),
+            other => Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 2" }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Requests and responses survive a round trip; truncated ones are refused.
+    #[test]
+    fn requests_round_trip() {
+        let lives = MemberReply::Lives { remaining: Duration::from_millis(1500), granted: 60 };
+        let change = |edit| {
+            let change = MemberChange { edit, guard: Guard::Quorum, learners_max: 3, is_repeat: true };
+            Envelope::Request(9, MemberRequest::Change(change))
+        };
+        let (id, peer_urls) = (NodeId(4), vec!["http://a:1".to_owned(), "http://b:2".to_owned()]);
+        let said: [Envelope<Bytes>; 14] = [
+            change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner: true }),
+            change(Edit::Update { id, peer_urls }),
+            change(Edit::Promote(id)),
+            change(Edit::Remove(id)),
+            Envelope::Reply(9, MemberReply::Declined(Decline::TooManyMembers)),
+            Envelope::Request(
+                5,
+                MemberRequest::Reconfigure(Change::AddLearner(NodeId(u64::MAX)), Guard::Quorum),
+            ),
+            Envelope::Request(6, MemberRequest::Reconfigure(Change::Remove(NodeId(7)), Guard::None)),
+            Envelope::Reply(7, MemberReply::Changed),
+            Envelope::Reply(8, MemberReply::Declined(Decline::NoLearner)),
+            Envelope::Request(1, MemberRequest::Renew(-5)),
+            Envelope::Request(2, MemberRequest::TimeLeft(i64::MAX)),
+            Envelope::Reply(3, MemberReply::NoLease),
+            Envelope::Reply(4, lives),
+            Envelope::Reply(u64::MAX, MemberReply::NotLeader),
+        ];
+        for envelope in said {
+            let bytes = envelope.to_bytes();
+            let back = Envelope::<Bytes>::decode_all(bytes.clone()).expect("decodes");
+            assert_eq!(format!("{envelope:?}"), format!("{back:?}"));
+            for cut in 0..bytes.len() {
+                assert!(Envelope::<Bytes>::decode_all(bytes.slice(..cut)).is_err());
+            }
+        }
+    }
+}

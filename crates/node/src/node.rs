@@ -1,0 +1,316 @@
+//! The node: its state, its inputs, and the order of a flush.
+
+use bytes::Bytes;
+use synod_core::{Change, Command, CommandId, Config, Described, NodeId, Recovered, Time};
+use synod_kv::Store;
+use synod_kv::level::Level;
+use synod_kv::op::Op;
+use synod_replica::{Halt, Opening, Replica};
+
+use crate::changes::Changes;
+use crate::gate::Gated;
+use crate::handover::Handover;
+use crate::mutants::Mutant;
+use crate::outside::Outside;
+use crate::publishing::Publishing;
+use crate::roster::Roster;
+use crate::sessions::Reaching;
+use crate::standing::Observations;
+use crate::waiters::{Done, Reader, Waiters, Writer};
+use crate::{DiskEvent, Envelope, Failure, HasStore, Host, KnownPeers, Report, Settings, Stop};
+
+/// One member: a replica of the protocol `P` and the state machine `M`, in the environment `H`.
+pub struct Node<P: Described, M: HasStore, H: Host<P, M>> {
+    pub(crate) replica: Replica<P, M>,
+    pub(crate) outside: Outside<H>,
+    pub(crate) settings: Settings,
+    pub(crate) roster: Roster,
+    pub(crate) seen: Observations,
+    pub(crate) changes: Changes,
+    pub(crate) handover: Option<Handover<H::Waiter>>,
+    pub(crate) publishing: Publishing,
+    pub(crate) reaching: Vec<Reaching<H::Waiter>>,
+    /// Reads that share the next barrier.
+    pub(crate) readers: Vec<Reader<H::Waiter>>,
+    pub(crate) gated: Gated<H::Writer>,
+    pub(crate) last_number: u64,
+    /// The earliest times for the next retry, the next revocation of leases, and the next tombstone.
+    pub(crate) retry_at: Time,
+    pub(crate) revoke_at: Time,
+    pub(crate) bury_at: Time,
+    /// When this member stops because it was removed.
+    pub(crate) leave_at: Option<Time>,
+    /// Whether the replica has inputs that the last flush did not cover.
+    pub(crate) is_flush_due: bool,
+    has_background_work: bool,
+}
+
+impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+    /// Opens a node with the state from its disk. `config.members` are the founders of the cluster. The machine is
+    /// restored from the snapshot first, which may take long; `clock` is read after that.
+    ///
+    /// # Errors
+    /// If the machine cannot read the snapshot.
+    pub fn open(
+        mut config: Config<P::Options>,
+        settings: Settings,
+        peers: KnownPeers,
+        found: Recovered<P::Record>,
+        machine: M,
+        host: H,
+        clock: impl Fn() -> Time,
+    ) -> Result<Self, Halt> {
+        if Mutant::FounderShortensTimeout.is_on() && config.members.voters.len() == 1 {
+            let two_heartbeats = format!("{}us", 2 * settings.heartbeat.as_micros() + 2);
+            P::set_option(&mut config.options, "election_timeout", &two_heartbeats);
+            P::set_option(&mut config.options, "election_jitter", "0s");
+        }
+        let replica = Replica::open(&config, settings.limits, found, machine, &clock)?;
+        // The seed differs between runs, so a late response to an earlier run matches no request.
+        let waiters = Waiters::new(&settings, config.seed >> 1);
+        let mut node = Node {
+            replica,
+            outside: Outside::new(host, waiters),
+            roster: Roster::new(config.id, config.members, peers, &settings, P::CHANGES_MEMBERS),
+            seen: Observations::default(),
+            changes: Changes::default(),
+            handover: None,
+            publishing: Publishing::new(&settings),
+            reaching: Vec::new(),
+            readers: Vec::new(),
+            gated: Gated::default(),
+            last_number: settings.first_number,
+            retry_at: Time::ZERO,
+            revoke_at: Time::ZERO,
+            bury_at: Time::ZERO,
+            leave_at: None,
+            is_flush_due: true,
+            has_background_work: false,
+            settings,
+        };
+        node.observe(clock());
+        Ok(node)
+    }
+
+    /// Proposes a client's command.
+    pub fn propose(&mut self, now: Time, payload: Bytes, writer: H::Writer) {
+        let needed = Level::of_command(&payload);
+        if needed > Level::UNANNOUNCED && self.with_store(|store| store.level()) < needed {
+            return self.propose_when_known(payload, writer);
+        }
+        self.propose_now(now, payload, writer);
+    }
+
+    pub(crate) fn propose_now(&mut self, now: Time, payload: Bytes, writer: H::Writer) {
+        let id = self.next_id();
+        self.outside.waiters.add_command(now, id.number, payload.clone(), Writer::Client(writer));
+        self.submit(Command { id, payload });
+    }
+
+    /// Waits until the store has every write that any member acknowledged before. All reads before a flush share one
+    /// barrier.
+    pub fn read(&mut self, waiter: H::Waiter) {
+        self.readers.push(Reader::Client(waiter));
+    }
+
+    /// Processes a message from an admitted peer.
+    pub fn receive(&mut self, now: Time, from: NodeId, envelope: Envelope<P::Message>) {
+        match envelope {
+            Envelope::Packet(packet) => self.replica.receive(now, from, packet),
+            Envelope::Request(number, request) => self.on_request(now, from, number, request),
+            Envelope::Reply(number, reply) => self.on_reply(number, reply),
+        }
+    }
+
+    /// Processes the end of a job of the disk.
+    pub fn disk(&mut self, now: Time, event: DiskEvent) {
+        match event {
+            DiskEvent::Durable(upto) => self.replica.durable(now, upto),
+            DiskEvent::Checkpointed(at, upto) => self.replica.checkpointed(now, at, upto),
+            DiskEvent::Saved(snapshot) => self.replica.saved(now, snapshot),
+            DiskEvent::SaveFailed => self.replica.save_failed(),
+            DiskEvent::Staged(from, transfer, upto) => self.replica.staged(from, transfer, upto),
+            DiskEvent::Installed(from, transfer, snapshot) => {
+                self.outside.has_new_members = true;
+                self.replica.installed(now, from, transfer, snapshot);
+            }
+            DiskEvent::StageFailed(from, transfer) => self.replica.stage_failed(from, transfer),
+        }
+    }
+
+    /// Gives the protocol any number of changes at once, without a check: for tests of the protocol itself.
+    pub fn reconfigure_unchecked(&mut self, now: Time, changes: Vec<Change>) {
+        self.replica.reconfigure(now, changes);
+    }
+
+    /// Does what is due by the clock: expires leases, and lets the protocol time out. Harmless if early.
+    pub fn tick(&mut self, now: Time) {
+        self.expire_leases(now);
+        self.replica.tick(now);
+    }
+
+    /// Passes all effects of the inputs so far to the host.
+    ///
+    /// # Errors
+    /// If the member must stop; only [`Node::stop`] may follow.
+    pub fn flush(&mut self, now: Time) -> Result<(), Stop> {
+        self.is_flush_due = false;
+        if !self.readers.is_empty() {
+            let barrier = self.outside.waiters.add_barrier(now, std::mem::take(&mut self.readers));
+            self.replica.read(barrier);
+        }
+        self.replica.flush(now, &mut self.outside)?;
+        let budget = self.settings.background_budget;
+        self.has_background_work = self.with_store(|store| {
+            // Leases that this flush has granted start now.
+            store.lessor().advance(now);
+            store.catch_up(budget) | store.scrub(budget.div_ceil(4))
+        });
+        self.observe_if_due(now);
+        for done in self.outside.waiters.take_done() {
+            match done {
+                Done::ChangeStep(number, outcome) => self.changes.on_step(number, outcome),
+                Done::ChangeForwarded(outcome) => self.on_forwarded_change(outcome),
+                Done::PublishBarrier(outcome) => self.on_publish_barrier(now, outcome),
+                Done::Publish(outcome) => self.on_published(now, outcome),
+                Done::GateBarrier(number, outcome) => self.on_gate_barrier(now, number, outcome),
+                Done::RequestBarrier(number) => self.route(now, number),
+            }
+        }
+        self.settle_handover(now);
+        self.settle_changes(now);
+        self.settle_reaching(now);
+        self.publish_if_due(now);
+        self.retry(now);
+        let seen = &self.seen;
+        let timeout = self.settings.election_timeout;
+        self.outside.waiters.expire(now, &mut self.outside.host, |since| seen.cause(since, timeout));
+        self.is_flush_due |= !self.readers.is_empty() || self.outside.waiters.has_done();
+        if self.leave_at.is_some_and(|at| at <= now) { Err(Stop::Removed) } else { Ok(()) }
+    }
+
+    /// When [`Node::tick`] and [`Node::flush`] are due at the latest; [`Time::ZERO`] if at once.
+    pub fn deadline(&mut self) -> Option<Time> {
+        if self.is_flush_due {
+            return Some(Time::ZERO);
+        }
+        let deadlines = [
+            self.replica.deadline(),
+            self.lease_deadline(),
+            self.observation_deadline(),
+            self.retry_deadline(),
+            self.changes_deadline(),
+            self.reaching_deadline(),
+            self.outside.waiters.deadline(),
+            self.handover.as_ref().map(|handover| handover.deadline),
+            self.publishing_deadline(),
+            self.leave_at,
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Whether watchers lag or the store has memory to free: each flush does a part, so the next should come soon.
+    pub fn has_background_work(&self) -> bool {
+        self.has_background_work
+    }
+
+    /// Whether [`DiskEvent::Durable`] is urgent; otherwise it may wait until the next input.
+    pub fn awaits_disk(&self) -> bool {
+        self.replica.awaits_disk() || self.seen.standing.is_disk_stalled
+    }
+
+    /// Whether clients may be served: the state is no older than before the restart.
+    pub fn is_open(&self) -> bool {
+        self.replica.opening() != Opening::Closed
+    }
+
+    /// Whether no client waits for a command or a read barrier.
+    pub fn is_idle(&self) -> bool {
+        self.outside.waiters.is_empty()
+    }
+
+    /// Whether the only waiting client waits for a read barrier.
+    pub fn has_one_reader(&self) -> bool {
+        self.outside.waiters.is_one_read()
+    }
+
+    /// The replica, for its state.
+    pub fn replica(&self) -> &Replica<P, M> {
+        &self.replica
+    }
+
+    /// The state machine, to change what is not replicated.
+    pub fn machine_mut(&mut self) -> &mut M {
+        self.replica.machine_mut()
+    }
+
+    /// The host.
+    pub fn host(&self) -> &H {
+        &self.outside.host
+    }
+
+    /// The host.
+    pub fn host_mut(&mut self) -> &mut H {
+        &mut self.outside.host
+    }
+
+    /// Fails all waiting clients, and returns the host.
+    pub fn stop(self) -> H {
+        let Outside { mut host, mut waiters, .. } = self.outside;
+        waiters.add_barrier(Time::ZERO, self.readers);
+        waiters.stop(&mut host);
+        self.gated.stop(&mut host);
+        let reaching = self.reaching.into_iter().map(|one| one.waiter);
+        for waiter in reaching.chain(self.handover.map(|handover| handover.waiter)) {
+            host.released(waiter, Err(Failure::Stopped));
+        }
+        host
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        self.replica.id()
+    }
+
+    pub(crate) fn with_store<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R {
+        self.replica.machine_mut().with_store(work)
+    }
+
+    /// An ID for a command, unique across restarts.
+    fn next_id(&mut self) -> CommandId {
+        self.last_number += 1;
+        CommandId { origin: self.id(), number: self.last_number }
+    }
+
+    pub(crate) fn submit(&mut self, command: Command) {
+        let id = command.id;
+        self.outside.host.report(Report::Proposed(&command));
+        if let Err(reason) = self.replica.submit(command) {
+            self.outside.refuse_at_once(id, reason);
+        }
+    }
+
+    /// Proposes a command of the node itself that is valid under any leader. Nobody waits for it.
+    pub(crate) fn submit_anywhere(&mut self, op: &Op) {
+        let id = self.next_id();
+        self.submit(Command { id, payload: op.payload() });
+    }
+
+    /// Proposes a command of the node itself. If it leads, the command is ordered only while it still does, because
+    /// the command rests on what the leader knows.
+    pub(crate) fn submit_own(&mut self, now: Time, op: &Op, writer: Option<Writer<H::Writer>>) -> CommandId {
+        let command = Command { id: self.next_id(), payload: op.payload() };
+        let id = command.id;
+        if let Some(writer) = writer {
+            self.outside.waiters.add_command(now, id.number, command.payload.clone(), writer);
+        }
+        self.outside.host.report(Report::Proposed(&command));
+        let submitted = match self.leads() {
+            true => self.replica.submit_as_leader(command),
+            false => self.replica.submit(command),
+        };
+        if let Err(reason) = submitted {
+            self.outside.refuse_at_once(id, reason);
+        }
+        id
+    }
+}

@@ -1,0 +1,80 @@
+//! The effects of the replica: those for disk and network go to the host, and the others to the waiting clients.
+
+use synod_core::{CommandId, Index, Machine, Members, Protocol, ReadId, Refusal};
+use synod_replica::{Io, World};
+
+use crate::waiters::{Waiters, Who};
+use crate::{Callers, Failure, Host, Report};
+
+/// The environment of a node's replica.
+pub(crate) struct Outside<H: Callers> {
+    pub(crate) host: H,
+    pub(crate) waiters: Waiters<H>,
+    /// Whether the configuration may have changed since the status was last read.
+    pub(crate) has_new_members: bool,
+    /// Why the protocol refused the last membership change or leadership transfer.
+    pub(crate) declined: Option<Refusal>,
+}
+
+impl<H: Callers> Outside<H> {
+    pub(crate) fn new(host: H, waiters: Waiters<H>) -> Outside<H> {
+        Outside { host, waiters, has_new_members: false, declined: None }
+    }
+
+    /// Fails a command that the replica's full queue did not take.
+    pub(crate) fn refuse_at_once<P: Protocol, M: Machine>(&mut self, id: CommandId, reason: Refusal)
+    where
+        H: Host<P, M>,
+    {
+        self.host.report(Report::Refused(id, &reason));
+        self.waiters.end_command(id.number, Err(reason.into()), &mut self.host);
+    }
+}
+
+fn lacks_leader(reason: &Refusal) -> bool {
+    matches!(reason, Refusal::NoLeader | Refusal::NotLeader { .. } | Refusal::LeaderChanged)
+}
+
+impl<P: Protocol, M: Machine, H: Host<P, M>> World<P, M> for Outside<H> {
+    fn io(&mut self) -> &mut impl Io<P, M> {
+        &mut self.host
+    }
+
+    fn reply(&mut self, id: CommandId, reply: M::Reply) {
+        self.waiters.end_command(id.number, Ok(reply), &mut self.host);
+    }
+
+    fn refuse(&mut self, id: CommandId, reason: Refusal) {
+        self.host.report(Report::Refused(id, &reason));
+        // The command was certainly not committed, so a retry cannot duplicate it. A busy replica waits for a snapshot
+        // or for its disk, which takes a moment.
+        let is_temporary = lacks_leader(&reason) || reason == Refusal::Busy;
+        if !(is_temporary && self.waiters.park(Who::Command(id.number))) {
+            self.waiters.end_command(id.number, Err(reason.into()), &mut self.host);
+        }
+    }
+
+    fn unknown(&mut self, id: CommandId) {
+        self.waiters.end_command(id.number, Err(Failure::LeaderChanged), &mut self.host);
+    }
+
+    fn readable(&mut self, read: ReadId) {
+        self.waiters.end_barrier(read, &Ok(()), &mut self.host);
+    }
+
+    fn unreadable(&mut self, read: ReadId, reason: Refusal) {
+        if !(lacks_leader(&reason) && self.waiters.park(Who::Barrier(read.0))) {
+            self.waiters.end_barrier(read, &Err(reason.into()), &mut self.host);
+        }
+    }
+
+    fn declined(&mut self, reason: Refusal) {
+        self.host.report(Report::Declined(&reason));
+        self.declined = Some(reason);
+    }
+
+    fn members(&mut self, at: Index, members: &Members) {
+        self.host.report(Report::Configured(at, members));
+        self.has_new_members = true;
+    }
+}

@@ -1,0 +1,445 @@
+//! The members and their addresses, and which peers are admitted.
+//!
+//! A member's log may be too old to name the present members, who alone can bring it up to date. So every peer of the
+//! same cluster is admitted, at the address that it gives, unless it is known to be removed. A removed member has a
+//! tombstone in the store, which survives restarts and travels with snapshots.
+//!
+//! A peer of an older release is barred if it could be sent a command that it does not know.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use synod_core::{Members, NodeId, Time};
+use synod_kv::level::Level;
+use synod_kv::op::MemberAttributes;
+
+use crate::Settings;
+use crate::mutants::Mutant;
+
+/// Peers that this member's configuration does not name; further ones are refused.
+const GUESTS_MAX: usize = 64;
+/// Such a peer is forgotten when it has not responded for this many times [`Settings::steady_after`].
+const GUEST_STEADIES: u32 = 12;
+/// A link counts as down when its peer has not responded for this many times that.
+const LINK_STEADIES: u32 = 3;
+
+/// What a member remembers of the others between runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KnownPeers {
+    /// The peer URLs of each, and of the member itself.
+    pub addresses: BTreeMap<NodeId, Vec<String>>,
+    /// The feature level that each has announced.
+    pub levels: BTreeMap<NodeId, Level>,
+}
+
+/// What a peer of the same cluster says when it connects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Greeting {
+    /// The peer.
+    pub from: NodeId,
+    /// Its peer URLs.
+    pub addresses: Vec<String>,
+    /// What its release understands.
+    pub level: Level,
+}
+
+/// Why a peer is not admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Rejection {
+    /// Members of all releases recognize this sentence, and stop.
+    #[error("member {0} was removed from this cluster")]
+    Removed(NodeId),
+    /// The members of this protocol never change, or the peer gives no address.
+    #[error("member {0} does not belong to this cluster")]
+    Unknown(NodeId),
+    /// It could be sent a command that it does not know.
+    #[error("member {0} runs an older release than the cluster needs: upgrade it")]
+    Older(NodeId),
+}
+
+/// A change of the connection that this member has opened to a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkEvent {
+    /// The peer has accepted it, and announced this level.
+    Up(Level),
+    /// The peer has answered a ping.
+    Answered,
+    /// It has closed.
+    Down,
+    /// The peer refused it, because this member was removed.
+    Removed,
+}
+
+/// An open connection.
+#[derive(Clone, Copy, Debug)]
+struct Link {
+    /// When the uninterrupted contact began, and when the peer last responded.
+    since: Time,
+    heard: Time,
+}
+
+/// What a node knows of the members.
+pub(crate) struct Roster {
+    me: NodeId,
+    level: Level,
+    steady_after: Duration,
+    admits_guests: bool,
+    founders: Members,
+    in_force: Members,
+    latest: Members,
+    /// A copy of the store's table, and the level of its state.
+    table: BTreeMap<u64, MemberAttributes>,
+    level_in_use: Level,
+    /// Everybody who was in force during this run.
+    former: BTreeSet<NodeId>,
+    known: KnownPeers,
+    /// When each peer outside the configuration was last heard of.
+    guests: BTreeMap<NodeId, Time>,
+    links: BTreeMap<NodeId, Link>,
+    /// The levels announced during this run, also by barred peers.
+    announced: BTreeMap<NodeId, Level>,
+    barred: BTreeSet<NodeId>,
+    /// Whether `known` and `barred` must be derived again, and whether the host has been told of them.
+    is_dirty: bool,
+    is_told: bool,
+}
+
+/// The facts about a node that decide who is barred or forgotten.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Context {
+    /// Whether it has been up to date at some time in this run.
+    pub(crate) has_caught_up: bool,
+    pub(crate) leader: Option<NodeId>,
+}
+
+impl Roster {
+    pub(crate) fn new(
+        me: NodeId,
+        founders: Members,
+        known: KnownPeers,
+        settings: &Settings,
+        admits_guests: bool,
+    ) -> Roster {
+        Roster {
+            me,
+            level: settings.level,
+            steady_after: settings.steady_after,
+            admits_guests,
+            founders,
+            in_force: Members::default(),
+            latest: Members::default(),
+            table: BTreeMap::new(),
+            level_in_use: Level::UNANNOUNCED,
+            former: BTreeSet::new(),
+            known,
+            guests: BTreeMap::new(),
+            links: BTreeMap::new(),
+            announced: BTreeMap::new(),
+            barred: BTreeSet::new(),
+            is_dirty: true,
+            is_told: false,
+        }
+    }
+
+    /// The configuration that is decided and in use.
+    pub(crate) fn in_force(&self) -> &Members {
+        &self.in_force
+    }
+
+    /// The newest configuration, which may not be decided yet.
+    pub(crate) fn latest(&self) -> &Members {
+        &self.latest
+    }
+
+    /// Whether a change of the configuration is in progress.
+    pub(crate) fn is_changing(&self) -> bool {
+        self.latest.is_joint() || self.latest != self.in_force
+    }
+
+    pub(crate) fn is_member(&self, id: NodeId) -> bool {
+        self.latest.contains(id) || self.in_force.contains(id)
+    }
+
+    /// What the store holds of a member, a member that is being added, or a removed one.
+    pub(crate) fn attributes(&self, id: NodeId) -> Option<&MemberAttributes> {
+        self.table.get(&id.0)
+    }
+
+    pub(crate) fn has_started(&self, id: NodeId) -> bool {
+        self.attributes(id).is_some_and(MemberAttributes::has_started)
+    }
+
+    pub(crate) fn addresses(&self, id: NodeId) -> &[String] {
+        let stored = self.attributes(id).map(|stored| &stored.peer_urls).filter(|urls| !urls.is_empty());
+        stored.or(self.known.addresses.get(&id)).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether this member is known to be removed, so that it may stop.
+    pub(crate) fn is_removed(&self, id: NodeId) -> bool {
+        let remembers = !Mutant::ForgetsRemovedMembers.is_on() || self.former.contains(&id);
+        remembers && !self.is_member(id) && self.attributes(id).is_some_and(MemberAttributes::is_tombstone)
+    }
+
+    /// Whether this was a member once, and is none now.
+    pub(crate) fn has_left(&self, id: NodeId) -> bool {
+        let was_member = self.former.contains(&id)
+            || self.founders.contains(id)
+            || self.attributes(id).is_some_and(|stored| stored.has_started() || stored.is_tombstone());
+        was_member && !self.is_member(id)
+    }
+
+    /// Those who have left, and have no tombstone yet.
+    pub(crate) fn unburied(&self) -> BTreeSet<NodeId> {
+        let stored = self.table.keys().copied().map(NodeId);
+        let all = stored.chain(self.former.iter().copied()).chain(self.founders.voters.iter().copied());
+        all.filter(|id| {
+            self.has_left(*id) && !self.attributes(*id).is_some_and(MemberAttributes::is_tombstone)
+        })
+        .collect()
+    }
+
+    pub(crate) fn level_of(&self, id: NodeId) -> Option<Level> {
+        self.known.levels.get(&id).copied()
+    }
+
+    /// A member that may not know commands of this level. One that joins later does, or it is barred.
+    pub(crate) fn member_below(&self, needed: Level) -> Option<NodeId> {
+        if self.level < needed {
+            return Some(self.me);
+        }
+        let mut members = self.latest.all().chain(self.in_force.all());
+        members.find(|id| {
+            let knows = *id == self.me || self.level_of(*id).is_some_and(|level| level >= needed);
+            !knows && (!self.is_joining(*id) || self.level_of(*id).is_some())
+        })
+    }
+
+    /// Whether a member has not started yet, although the cluster has.
+    fn is_joining(&self, id: NodeId) -> bool {
+        if !self.founders.contains(id) {
+            return self.attributes(id).is_some_and(|stored| !stored.has_started());
+        }
+        let has_run = |id: &NodeId| self.attributes(*id).is_some_and(|it| it.has_started() || it.is_tombstone());
+        let founders = &self.founders.voters;
+        !has_run(&id) && 2 * founders.iter().filter(|id| has_run(id)).count() > founders.len()
+    }
+
+    fn is_barred(&self, id: NodeId, announced: Level, context: Context) -> bool {
+        let is_downgraded =
+            announced < self.level_in_use && self.level_of(id).is_some_and(|was| announced < was);
+        // A member that is catching up must listen to whoever leads.
+        let is_sure = (context.has_caught_up || announced < self.level_in_use) && context.leader != Some(id);
+        let joins_older = announced < self.level && is_sure && self.is_joining(id);
+        (is_downgraded || joins_older) && !Mutant::IgnoresOlderMembers.is_on()
+    }
+
+    /// Decides about a peer that connects.
+    pub(crate) fn admit(&mut self, now: Time, greeting: Greeting, context: Context) -> Result<(), Rejection> {
+        let Greeting { from, addresses, level } = greeting;
+        if self.is_removed(from) {
+            return Err(Rejection::Removed(from));
+        }
+        let is_named = self.is_member(from) || self.attributes(from).is_some();
+        let is_known = self.known.addresses.contains_key(&from);
+        let has_room =
+            self.admits_guests && self.guests.len() < GUESTS_MAX && !Mutant::RefusesUnknownPeers.is_on();
+        if !is_known {
+            if !(is_named || has_room) || addresses.is_empty() {
+                return Err(Rejection::Unknown(from));
+            }
+            self.known.addresses.insert(from, addresses);
+            self.is_told = false;
+        }
+        self.guests.entry(from).and_modify(|heard| *heard = now);
+        self.announced.insert(from, level);
+        self.is_dirty = true;
+        if self.is_barred(from, level, context) { Err(Rejection::Older(from)) } else { Ok(()) }
+    }
+
+    pub(crate) fn on_link(&mut self, now: Time, peer: NodeId, event: LinkEvent) {
+        match event {
+            LinkEvent::Up(level) => {
+                self.links.insert(peer, Link { since: now, heard: now });
+                self.is_dirty |= self.announced.insert(peer, level) != Some(level);
+            }
+            LinkEvent::Answered => {
+                let steady = self.links.get(&peer).filter(|link| now.since(link.heard) <= self.steady_after);
+                let since = steady.map_or(now, |link| link.since);
+                self.links.insert(peer, Link { since, heard: now });
+            }
+            LinkEvent::Down | LinkEvent::Removed => drop(self.links.remove(&peer)),
+        }
+    }
+
+    /// Whether this member can send to that one.
+    pub(crate) fn is_connected(&self, now: Time, id: NodeId) -> bool {
+        id == self.me
+            || self
+                .links
+                .get(&id)
+                .is_some_and(|link| now.since(link.heard) <= self.steady_after * LINK_STEADIES)
+    }
+
+    /// How long a member has been connected; `None` if it is not, or does not respond.
+    pub(crate) fn connected_for(&self, now: Time, id: NodeId) -> Option<Duration> {
+        if id == self.me {
+            return Some(Duration::MAX);
+        }
+        let link = self.links.get(&id).filter(|link| now.since(link.heard) <= self.steady_after)?;
+        Some(now.since(link.since))
+    }
+
+    pub(crate) fn steady_after(&self) -> Duration {
+        self.steady_after
+    }
+
+    /// Takes the present configurations; returns whether they have changed.
+    pub(crate) fn set_members(&mut self, in_force: Members, latest: Members) -> bool {
+        let has_changed = (&in_force, &latest) != (&self.in_force, &self.latest);
+        if has_changed {
+            self.former.extend(in_force.all());
+            (self.in_force, self.latest, self.is_dirty) = (in_force, latest, true);
+        }
+        has_changed
+    }
+
+    /// Takes the store's table of members, and the level of its state.
+    pub(crate) fn set_table(&mut self, table: &BTreeMap<u64, MemberAttributes>, level_in_use: Level) {
+        if *table != self.table || level_in_use != self.level_in_use {
+            (self.table, self.level_in_use, self.is_dirty) = (table.clone(), level_in_use, true);
+        }
+    }
+
+    /// The peers and the barred ones among them, if they have changed since the last call.
+    pub(crate) fn update(&mut self, now: Time, context: Context) -> Option<(&KnownPeers, &BTreeSet<NodeId>)> {
+        self.forget_silent_guests(now, context);
+        let has_older = self.announced.values().any(|level| *level < self.level);
+        if !std::mem::take(&mut self.is_dirty) && !has_older {
+            return None;
+        }
+        let everybody =
+            self.known.addresses.keys().copied().chain(self.latest.all()).chain(self.in_force.all());
+        let kept =
+            everybody.filter(|id| *id == self.me || !self.is_removed(*id) && !self.addresses(*id).is_empty());
+        let addresses: BTreeMap<_, _> = kept.map(|id| (id, self.addresses(id).to_vec())).collect();
+        self.announced.retain(|id, _| addresses.contains_key(id));
+        let is_barred = |(id, level): &(&NodeId, &Level)| self.is_barred(**id, **level, context);
+        let barred: BTreeSet<NodeId> = self.announced.iter().filter(is_barred).map(|(id, _)| *id).collect();
+        let mut levels = self.known.levels.clone();
+        levels.extend(self.announced.iter().filter(|(id, _)| !barred.contains(id)));
+        // The level of a joining member that is barred is of no account.
+        levels.retain(|id, _| addresses.contains_key(id) && !(barred.contains(id) && self.is_joining(*id)));
+        let outside = addresses.keys().filter(|id| **id != self.me && !self.is_member(**id));
+        self.guests = outside.map(|id| (*id, self.guests.get(id).copied().unwrap_or(now))).collect();
+        // The host opens other connections for other addresses.
+        self.links.retain(|id, _| addresses.get(id) == self.known.addresses.get(id) && !barred.contains(id));
+        for id in barred.difference(&self.barred) {
+            tracing::error!(peer = %id, "disconnecting a peer whose release is older than the cluster needs: upgrade it");
+        }
+        let known = KnownPeers { addresses, levels };
+        let has_changed =
+            !std::mem::replace(&mut self.is_told, true) || (&known, &barred) != (&self.known, &self.barred);
+        (self.known, self.barred) = (known, barred);
+        has_changed.then_some((&self.known, &self.barred))
+    }
+
+    /// Until a member has caught up, such peers may be the only way to the cluster.
+    fn forget_silent_guests(&mut self, now: Time, context: Context) {
+        let silence_max = self.steady_after * GUEST_STEADIES;
+        for (id, heard) in &mut self.guests {
+            *heard = self.links.get(id).map_or(*heard, |link| link.heard.max(*heard));
+            let is_needed =
+                !context.has_caught_up || !self.latest.contains(self.me) || context.leader.is_none();
+            if now.since(*heard) > silence_max && !is_needed {
+                self.known.addresses.remove(id);
+                (self.is_dirty, self.is_told) = (true, false);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CURRENT: Context = Context { has_caught_up: true, leader: Some(NodeId(1)) };
+
+    fn at(seconds: u64) -> Time {
+        Time::ZERO + Duration::from_secs(seconds)
+    }
+
+    /// Member 1 of the founders 1 and 2.
+    fn roster() -> Roster {
+        let (founders, settings) =
+            (Members::of([1, 2].map(NodeId)), Settings::timed(Duration::ZERO, Duration::ZERO));
+        let addresses = founders.all().map(|id| (id, vec![format!("url {id}")])).collect();
+        let known = KnownPeers { addresses, ..KnownPeers::default() };
+        let mut roster = Roster::new(NodeId(1), founders.clone(), known, &settings, true);
+        roster.set_members(founders.clone(), founders);
+        roster
+    }
+
+    fn greet(roster: &mut Roster, id: u64, level: Level) -> Result<(), Rejection> {
+        let greeting = Greeting { from: NodeId(id), addresses: vec![format!("url {id}")], level };
+        let admitted = roster.admit(at(0), greeting, CURRENT);
+        roster.update(at(0), CURRENT);
+        admitted
+    }
+
+    fn peers(roster: &Roster) -> Vec<u64> {
+        roster.known.addresses.keys().map(|id| id.0).collect()
+    }
+
+    /// An unknown peer is admitted and dialled, forgotten when it stays silent, and refused once it has a tombstone.
+    #[test]
+    fn unknown_peers_are_guests() {
+        let mut roster = roster();
+        assert_eq!((greet(&mut roster, 7, Level::CURRENT), peers(&roster)), (Ok(()), vec![1, 2, 7]));
+        assert!(roster.update(at(100), Context::default()).is_none(), "it may lead the way to the cluster");
+        assert!(roster.update(at(100), CURRENT).is_some() && peers(&roster) == [1, 2]);
+        roster.set_table(&BTreeMap::from([(7, MemberAttributes::default())]), Level::UNANNOUNCED);
+        assert_eq!(greet(&mut roster, 7, Level::CURRENT), Err(Rejection::Removed(NodeId(7))));
+        let refused = (100..200).filter(|id| greet(&mut roster, *id, Level::CURRENT).is_err()).count();
+        assert_eq!(refused, 100 - GUESTS_MAX);
+    }
+
+    /// A level is usable when all members have announced it; after its use, a downgraded member is barred.
+    #[test]
+    fn levels_need_all_members() {
+        let mut roster = roster();
+        assert_eq!(roster.member_below(Level::USERS), Some(NodeId(2)));
+        for (level, missing) in
+            [(Level::USERS, None), (Level::UNANNOUNCED, Some(NodeId(2))), (Level::USERS, None)]
+        {
+            assert_eq!((greet(&mut roster, 2, level), roster.member_below(Level::USERS)), (Ok(()), missing));
+        }
+        roster.set_table(&BTreeMap::new(), Level::USERS);
+        assert_eq!(greet(&mut roster, 2, Level::UNANNOUNCED), Err(Rejection::Older(NodeId(2))));
+        assert_eq!((greet(&mut roster, 2, Level::USERS), roster.barred.len()), (Ok(()), 0));
+    }
+
+    /// A founder that has never started does not delay a level, once a majority has; it must then know the level.
+    #[test]
+    fn a_late_founder_joins() {
+        let mut roster = roster();
+        let founders = Members::of([1, 2, 3].map(NodeId));
+        roster.founders = founders.clone();
+        roster.set_members(founders.clone(), founders);
+        greet(&mut roster, 2, Level::USERS).expect("a founder");
+        assert_eq!(roster.member_below(Level::USERS), Some(NodeId(3)));
+        let started = MemberAttributes { client_urls: vec!["url".to_owned()], ..MemberAttributes::default() };
+        roster.set_table(&BTreeMap::from([(1, started.clone()), (2, started)]), Level::UNANNOUNCED);
+        assert_eq!(roster.member_below(Level::USERS), None);
+        assert_eq!(greet(&mut roster, 3, Level::UNANNOUNCED), Err(Rejection::Older(NodeId(3))));
+    }
+
+    /// Members that already use users under a release that announces nothing stay connected; a new one is barred.
+    #[test]
+    fn an_older_release_may_stay_but_not_join() {
+        let mut roster = roster();
+        let added = MemberAttributes { peer_urls: vec!["url 3".to_owned()], ..MemberAttributes::default() };
+        roster.set_table(&BTreeMap::from([(3, added)]), Level::USERS);
+        assert_eq!(greet(&mut roster, 2, Level::UNANNOUNCED), Ok(()));
+        assert_eq!(greet(&mut roster, 3, Level::UNANNOUNCED), Err(Rejection::Older(NodeId(3))));
+    }
+}

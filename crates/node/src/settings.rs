@@ -1,0 +1,60 @@
+//! The settings of a node.
+
+use std::time::Duration;
+
+use synod_kv::level::Level;
+use synod_kv::op::MemberAttributes;
+use synod_replica::Limits;
+
+/// Everything that a node is told apart from its protocol's options.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The protocol's heartbeat interval; retries follow it.
+    pub heartbeat: Duration,
+    /// The protocol's election timeout.
+    pub election_timeout: Duration,
+    /// How long a client waits for a command, a read barrier or the coordinator.
+    pub request_timeout: Duration,
+    /// Whether a request that finds no leader waits for one; otherwise it fails at once.
+    pub waits_for_leader: bool,
+    /// How often the protocol's status is read under load: that costs more than a flush.
+    pub status_interval: Duration,
+    /// A peer counts for a membership change when it has been connected this long, and has responded within this time.
+    pub steady_after: Duration,
+    /// The versions that lagging watchers may read in one flush; the scrubber checks a quarter as many keys.
+    pub background_budget: usize,
+    /// What this release understands.
+    pub level: Level,
+    /// The name and URLs that this member publishes, if any.
+    pub attributes: Option<MemberAttributes>,
+    /// Earlier runs used no higher command number.
+    pub first_number: u64,
+    /// The limits of the replica.
+    pub limits: Limits,
+}
+
+impl Settings {
+    /// A server's settings with this timing.
+    #[must_use]
+    pub fn timed(heartbeat: Duration, election_timeout: Duration) -> Settings {
+        Settings {
+            heartbeat,
+            election_timeout,
+            request_timeout: Duration::from_secs(5) + election_timeout * 2,
+            waits_for_leader: true,
+            status_interval: Duration::from_millis(2),
+            // As in etcd.
+            steady_after: Duration::from_secs(5),
+            background_budget: 2_000,
+            level: Level::CURRENT,
+            attributes: None,
+            first_number: 0,
+            limits: Limits::default(),
+        }
+    }
+
+    /// The pause before a refused request is tried again.
+    pub(crate) fn retry_interval(&self) -> Duration {
+        self.heartbeat / 5
+    }
+}

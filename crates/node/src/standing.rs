@@ -1,0 +1,198 @@
+//! What a node concludes from the protocol's status: who leads and coordinates, and whether its disk has stalled.
+
+use std::time::Duration;
+
+use synod_core::{Coordinator, Described, Lsn, NodeId, Order, Peer, Role, Status, Time};
+use synod_replica::Opening;
+
+use crate::{Cause, HasStore, Host, Node};
+
+/// A member's view of the cluster and of its own progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Standing {
+    /// Its role.
+    pub role: Role,
+    /// The leader, possibly itself.
+    pub leader: Option<NodeId>,
+    /// The member that expires leases and compacts: the leader, if the protocol has one, otherwise the first connected
+    /// member. `None` without a known quorum.
+    pub coordinator: Option<NodeId>,
+    /// Its term.
+    pub term: u64,
+    /// The highest log position known to be committed.
+    pub decided: u64,
+    /// The highest log position applied.
+    pub applied: u64,
+    /// Whether its disk has completed no write for two election timeouts.
+    pub is_disk_stalled: bool,
+}
+
+impl Default for Standing {
+    fn default() -> Self {
+        Standing {
+            role: Role::Follower,
+            leader: None,
+            coordinator: None,
+            term: 0,
+            decided: 0,
+            applied: 0,
+            is_disk_stalled: false,
+        }
+    }
+}
+
+/// The last status, and what earlier ones have shown.
+#[derive(Default)]
+pub(crate) struct Observations {
+    pub(crate) standing: Standing,
+    /// The leader's view of its peers, and the end of its log.
+    pub(crate) peers: Vec<Peer>,
+    pub(crate) last: u64,
+    /// When the status may be read again, and whether a flush has come before that.
+    next_at: Time,
+    is_stale: bool,
+    /// When the current leader was first seen.
+    elected_at: Option<Time>,
+    /// Since when no majority has been connected.
+    isolated_since: Option<Time>,
+    /// The last durable record while later ones wait, and since when that has been so.
+    waiting_for_disk: Option<(Lsn, Time)>,
+    is_open: bool,
+}
+
+impl Observations {
+    /// The probable cause of a timeout for a client that has waited since `since`.
+    pub(crate) fn cause(&self, since: Time, election_timeout: Duration) -> Cause {
+        if self.elected_at.is_some_and(|elected| since <= elected && since >= elected - election_timeout * 2)
+        {
+            Cause::LeaderLost
+        } else if self.isolated_since.is_some_and(|isolated| isolated <= since) {
+            Cause::ConnectionLost
+        } else {
+            Cause::Plain
+        }
+    }
+}
+
+impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+    /// The standing as of the last flush; under load, all but `applied` may be [a moment](crate::Settings::status_interval)
+    /// older.
+    pub fn standing(&self) -> Standing {
+        self.seen.standing
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        let Standing { leader, role, .. } = self.seen.standing;
+        leader == Some(self.id()) && matches!(role, Role::Leader | Role::Primary)
+    }
+
+    /// Reads the status if the last one is old, or if something is about to depend on it.
+    pub(crate) fn observe_if_due(&mut self, now: Time) {
+        let is_needed = self.outside.has_new_members
+            || self.outside.waiters.has_done()
+            || self.roster.is_changing()
+            || !self.changes.is_empty()
+            || self.handover.is_some()
+            || !self.seen.is_open;
+        if is_needed || now >= self.seen.next_at {
+            return self.observe(now);
+        }
+        self.seen.is_stale = true;
+        self.seen.standing.applied = self.replica.applied().0;
+    }
+
+    pub(crate) fn observation_deadline(&self) -> Option<Time> {
+        let Observations { standing, is_stale, next_at, waiting_for_disk, .. } = &self.seen;
+        let stall = waiting_for_disk
+            .filter(|_| !standing.is_disk_stalled)
+            .map(|(_, since)| since + self.stall_after());
+        is_stale.then_some(*next_at).or(stall)
+    }
+
+    /// Reads the protocol's status, and reacts to changes.
+    pub(crate) fn observe(&mut self, now: Time) {
+        (self.seen.next_at, self.seen.is_stale) = (now + self.settings.status_interval, false);
+        self.outside.has_new_members = false;
+        let status = self.replica.status();
+        let connected = status.members.voters.iter().filter(|id| self.roster.is_connected(now, **id));
+        let has_majority = connected.count() * 2 > status.members.voters.len();
+        self.seen.isolated_since = (!has_majority).then(|| self.seen.isolated_since.unwrap_or(now));
+        let standing = Standing {
+            role: status.role,
+            leader: status.leader,
+            coordinator: self.coordinator(now, &status, has_majority),
+            term: status.term,
+            decided: status.decided.0,
+            applied: self.replica.applied().0,
+            is_disk_stalled: self.is_disk_stalled(now),
+        };
+        let before = std::mem::replace(&mut self.seen.standing, standing);
+        (self.seen.peers, self.seen.last) = (status.peers, status.last.0);
+        let (leads, timeout) = (self.leads(), self.settings.election_timeout);
+        self.with_store(|store| match (leads, store.lessor().is_leading()) {
+            (true, false) => store.promote_lessor(now, timeout),
+            (false, true) => store.lessor().demote(),
+            _ => {}
+        });
+        if before.coordinator != standing.coordinator {
+            self.on_new_coordinator(now);
+        }
+        if before.is_disk_stalled != standing.is_disk_stalled {
+            match standing.is_disk_stalled {
+                true => {
+                    tracing::warn!(after = ?self.stall_after(), "the disk has stalled; this member is not ready")
+                }
+                false => tracing::info!("the disk completes writes again"),
+            }
+        }
+        self.observe_members(now, status.members);
+        if !self.seen.is_open && self.is_open() {
+            self.seen.is_open = true;
+            if self.replica.opening() == Opening::Alone && P::ORDER == Order::Total {
+                tracing::warn!(
+                    applied = standing.applied,
+                    "no quorum at startup; serving serializable reads from local data, which may be stale"
+                );
+            }
+        }
+    }
+
+    fn coordinator(&self, now: Time, status: &Status, has_majority: bool) -> Option<NodeId> {
+        match P::COORDINATOR {
+            Coordinator::Leader => status.leader,
+            Coordinator::Majority if !has_majority => None,
+            // Without a total order, each member manages its own revisions and quota.
+            Coordinator::Anyone if P::ORDER == Order::Causal => Some(self.id()),
+            Coordinator::Majority | Coordinator::Anyone => {
+                let mut voters = status.members.voters.iter().copied();
+                voters.find(|id| self.roster.is_connected(now, *id)).or(Some(self.id()))
+            }
+        }
+    }
+
+    fn on_new_coordinator(&mut self, now: Time) {
+        let Standing { coordinator, term, .. } = self.seen.standing;
+        match (P::COORDINATOR, coordinator) {
+            (Coordinator::Leader, Some(leader)) => {
+                self.seen.elected_at = Some(now);
+                tracing::info!(%leader, term, "raft.node: elected leader");
+            }
+            (Coordinator::Leader, None) => tracing::warn!(term, "raft.node: lost leader"),
+            (_, Some(coordinator)) => tracing::info!(%coordinator, "the coordinator has changed"),
+            (_, None) => tracing::warn!("no majority is connected"),
+        }
+        self.retry_at = now;
+        self.outside.waiters.park_sent(now);
+    }
+
+    fn stall_after(&self) -> Duration {
+        self.settings.election_timeout * 2
+    }
+
+    fn is_disk_stalled(&mut self, now: Time) -> bool {
+        let (written, durable) = self.replica.log_marks();
+        let unchanged = self.seen.waiting_for_disk.filter(|(was, _)| *was == durable);
+        self.seen.waiting_for_disk = (written > durable).then(|| unchanged.unwrap_or((durable, now)));
+        self.seen.waiting_for_disk.is_some_and(|(_, since)| now.since(since) >= self.stall_after())
+    }
+}

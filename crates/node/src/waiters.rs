@@ -1,0 +1,382 @@
+//! Clients that wait for a command's outcome, a read barrier, or the coordinator's response.
+//!
+//! All have the same timeout, so a queue in order of arrival is enough. A command that a protocol refused, and so
+//! certainly did not commit, is proposed again while its client waits: an election costs latency, not an error.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_core::{ReadId, Time};
+
+use crate::numbered::Numbered;
+use crate::{Callers, Cause, Failure, MemberReply, MemberRequest, Settings};
+
+/// Who waits for a command.
+pub(crate) enum Writer<W> {
+    Client(W),
+    /// The membership change in progress.
+    ChangeStep,
+    /// The publication of this member's attributes.
+    Publish,
+}
+
+/// Who waits for a read barrier.
+pub(crate) enum Reader<W> {
+    Client(W),
+    /// A client whose leadership transfer has succeeded, whatever becomes of the barrier.
+    Handover(W),
+    /// The request with this number, which is sent after the barrier.
+    Request(u64),
+    /// The command with this number, which not every release knows.
+    Gate(u64),
+    /// The publication of this member's attributes.
+    Publish,
+}
+
+/// A request for the coordinator.
+pub(crate) struct Request<R> {
+    pub(crate) request: MemberRequest,
+    /// `None` for the last step of a membership change, sent to an older leader.
+    requester: Option<R>,
+    /// When it was last sent to another member, if it waits for that response.
+    pub(crate) sent_at: Option<Time>,
+}
+
+/// The end of a wait of the node itself.
+pub(crate) enum Done {
+    ChangeStep(u64, Result<(), Failure>),
+    ChangeForwarded(Result<MemberReply, Failure>),
+    PublishBarrier(Result<(), Failure>),
+    Publish(Result<(), Failure>),
+    GateBarrier(u64, Result<(), Failure>),
+    RequestBarrier(u64),
+}
+
+/// A wait, by its number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Who {
+    Command(u64),
+    Barrier(u64),
+    Request(u64),
+}
+
+struct Command<W> {
+    writer: Writer<W>,
+    /// Kept for a retry; shares its memory with the proposal.
+    payload: Bytes,
+}
+
+/// All waiting clients of a node.
+pub(crate) struct Waiters<C: Callers> {
+    timeout: Duration,
+    waits_for_leader: bool,
+    commands: Numbered<Command<C::Writer>>,
+    barriers: BTreeMap<u64, Vec<Reader<C::Waiter>>>,
+    requests: BTreeMap<u64, Request<C::Requester>>,
+    /// Requests sent to another member, by time; may include answered ones.
+    sent: VecDeque<(Time, u64)>,
+    /// Ordered by deadline; may include answered ones.
+    deadlines: VecDeque<(Time, Who)>,
+    /// What to retry once there is a coordinator.
+    parked: Vec<Who>,
+    done: Vec<Done>,
+    last_barrier: u64,
+    last_request: u64,
+}
+
+impl<C: Callers> Waiters<C> {
+    /// Requests get numbers above `last_request`.
+    pub(crate) fn new(settings: &Settings, last_request: u64) -> Self {
+        Waiters {
+            timeout: settings.request_timeout,
+            waits_for_leader: settings.waits_for_leader,
+            commands: Numbered::new(),
+            barriers: BTreeMap::new(),
+            requests: BTreeMap::new(),
+            sent: VecDeque::new(),
+            deadlines: VecDeque::new(),
+            parked: Vec::new(),
+            done: Vec::new(),
+            last_barrier: 0,
+            last_request,
+        }
+    }
+
+    /// Adds a wait for the command with this number; numbers ascend.
+    pub(crate) fn add_command(&mut self, now: Time, number: u64, payload: Bytes, writer: Writer<C::Writer>) {
+        self.deadlines.push_back((now + self.timeout, Who::Command(number)));
+        self.commands.push(number, Command { writer, payload });
+    }
+
+    /// Adds readers that share one barrier.
+    pub(crate) fn add_barrier(&mut self, now: Time, readers: Vec<Reader<C::Waiter>>) -> ReadId {
+        self.last_barrier += 1;
+        self.deadlines.push_back((now + self.timeout, Who::Barrier(self.last_barrier)));
+        self.barriers.insert(self.last_barrier, readers);
+        ReadId(self.last_barrier)
+    }
+
+    /// Adds a request for the coordinator, and returns its number.
+    pub(crate) fn add_request(
+        &mut self,
+        now: Time,
+        request: MemberRequest,
+        requester: Option<C::Requester>,
+    ) -> u64 {
+        self.last_request += 1;
+        self.deadlines.push_back((now + self.timeout, Who::Request(self.last_request)));
+        self.requests.insert(self.last_request, Request { request, requester, sent_at: None });
+        self.last_request
+    }
+
+    pub(crate) fn end_command(&mut self, number: u64, outcome: Result<C::Reply, Failure>, callers: &mut C) {
+        let Some(Command { writer, payload }) = self.commands.remove(number) else { return };
+        match writer {
+            Writer::Client(writer) => callers.written(writer, payload.len(), outcome),
+            Writer::ChangeStep => self.done.push(Done::ChangeStep(number, outcome.map(drop))),
+            Writer::Publish => self.done.push(Done::Publish(outcome.map(drop))),
+        }
+    }
+
+    pub(crate) fn end_barrier(&mut self, barrier: ReadId, outcome: &Result<(), Failure>, callers: &mut C) {
+        for reader in self.barriers.remove(&barrier.0).into_iter().flatten() {
+            match (reader, outcome) {
+                (Reader::Client(waiter), _) => callers.released(waiter, outcome.clone()),
+                (Reader::Handover(waiter), _) => callers.released(waiter, Ok(())),
+                (Reader::Gate(number), _) => self.done.push(Done::GateBarrier(number, outcome.clone())),
+                (Reader::Publish, _) => self.done.push(Done::PublishBarrier(outcome.clone())),
+                // Where barriers are refused permanently (asynchronous replication after a failover), the leader
+                // relies on its clock.
+                (Reader::Request(number), Ok(()) | Err(Failure::Unsupported(_))) => {
+                    self.done.push(Done::RequestBarrier(number));
+                }
+                (Reader::Request(number), Err(failure)) => {
+                    self.end_request(number, Err(failure.clone()), callers)
+                }
+            }
+        }
+    }
+
+    pub(crate) fn end_request(
+        &mut self,
+        number: u64,
+        outcome: Result<MemberReply, Failure>,
+        callers: &mut C,
+    ) {
+        match self.requests.remove(&number).map(|request| request.requester) {
+            Some(Some(requester)) => callers.answered(requester, outcome),
+            Some(None) => self.done.push(Done::ChangeForwarded(outcome)),
+            None => {}
+        }
+    }
+
+    /// The waits of the node itself that have ended.
+    pub(crate) fn take_done(&mut self) -> Vec<Done> {
+        std::mem::take(&mut self.done)
+    }
+
+    pub(crate) fn has_done(&self) -> bool {
+        !self.done.is_empty()
+    }
+
+    /// Schedules a retry for when there is a coordinator; false if this wait must fail instead.
+    pub(crate) fn park(&mut self, who: Who) -> bool {
+        let waits = match who {
+            // The node's own commands rest on checks that have to be repeated.
+            Who::Command(number) => {
+                let is_clients =
+                    self.commands.get(number).is_some_and(|it| matches!(it.writer, Writer::Client(_)));
+                self.waits_for_leader && is_clients
+            }
+            Who::Barrier(_) => self.waits_for_leader,
+            Who::Request(number) => self.request(number).map(|request| request.sent_at = None).is_some(),
+        };
+        self.parked.extend(waits.then_some(who));
+        waits
+    }
+
+    pub(crate) fn has_parked(&self) -> bool {
+        !self.parked.is_empty()
+    }
+
+    /// Takes everything that waits for a retry.
+    pub(crate) fn unpark(&mut self) -> Vec<Who> {
+        std::mem::take(&mut self.parked)
+    }
+
+    /// The command to propose again; `None` if its client no longer waits.
+    pub(crate) fn payload(&mut self, number: u64, callers: &mut C) -> Option<Bytes> {
+        let command = self.commands.get(number)?;
+        if matches!(&command.writer, Writer::Client(writer) if callers.is_gone(writer)) {
+            self.end_command(number, Err(Failure::Stopped), callers);
+            return None;
+        }
+        Some(command.payload.clone())
+    }
+
+    pub(crate) fn request(&mut self, number: u64) -> Option<&mut Request<C::Requester>> {
+        self.requests.get_mut(&number)
+    }
+
+    /// A request was sent to another member.
+    pub(crate) fn note_sent(&mut self, now: Time, number: u64) {
+        if let Some(request) = self.request(number) {
+            request.sent_at = Some(now);
+            self.sent.push_back((now, number));
+        }
+    }
+
+    /// Schedules a retry of the requests that were sent no later than `before`, and have no response.
+    pub(crate) fn park_sent(&mut self, before: Time) {
+        while let Some((at, number)) = self.sent.front().copied() {
+            let is_open = self.requests.get(&number).is_some_and(|request| request.sent_at == Some(at));
+            if is_open && at > before {
+                return;
+            }
+            self.sent.pop_front();
+            if is_open {
+                self.park(Who::Request(number));
+            }
+        }
+    }
+
+    /// When the oldest request without a response was sent.
+    pub(crate) fn first_sent(&self) -> Option<Time> {
+        self.sent.front().map(|(at, _)| *at)
+    }
+
+    /// Whether readers wait for this barrier.
+    pub(crate) fn awaits(&self, barrier: u64) -> bool {
+        self.barriers.contains_key(&barrier)
+    }
+
+    /// Whether no command or barrier is waited for.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.commands.is_empty() && self.barriers.is_empty()
+    }
+
+    /// Whether the only waiting client waits for a barrier.
+    pub(crate) fn is_one_read(&self) -> bool {
+        self.commands.is_empty()
+            && self.barriers.len() == 1
+            && self.barriers.values().all(|readers| readers.len() == 1)
+    }
+
+    /// Fails the waits whose timeout has passed; `cause` gets the time at which each began.
+    pub(crate) fn expire(&mut self, now: Time, callers: &mut C, cause: impl Fn(Time) -> Cause) {
+        while let Some((deadline, who)) = self.deadlines.front().copied() {
+            let is_open = match who {
+                Who::Command(number) => self.commands.get(number).is_some(),
+                Who::Barrier(number) => self.barriers.contains_key(&number),
+                Who::Request(number) => self.requests.contains_key(&number),
+            };
+            if is_open && deadline > now {
+                return;
+            }
+            self.deadlines.pop_front();
+            if is_open {
+                self.fail(who, Failure::TimedOut(cause(deadline - self.timeout)), callers);
+            }
+        }
+    }
+
+    /// When [`Waiters::expire`] must be called next.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.deadlines.front().map(|(deadline, _)| *deadline)
+    }
+
+    /// Forgets retries of waits that have timed out, which would pile up without a coordinator.
+    pub(crate) fn prune_parked(&mut self) {
+        self.parked.retain(|who| match who {
+            Who::Command(number) => self.commands.get(*number).is_some(),
+            Who::Barrier(number) => self.barriers.contains_key(number),
+            Who::Request(number) => self.requests.contains_key(number),
+        });
+    }
+
+    /// Fails all waits because the member stops.
+    pub(crate) fn stop(&mut self, callers: &mut C) {
+        while let Some((_, who)) = self.deadlines.pop_front() {
+            self.fail(who, Failure::Stopped, callers);
+        }
+    }
+
+    fn fail(&mut self, who: Who, failure: Failure, callers: &mut C) {
+        match who {
+            Who::Command(number) => self.end_command(number, Err(failure), callers),
+            Who::Barrier(number) => self.end_barrier(ReadId(number), &Err(failure), callers),
+            Who::Request(number) => self.end_request(number, Err(failure), callers),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The names of the clients that were answered, each with its failure.
+    #[derive(Default)]
+    struct Answers(Vec<(&'static str, Option<Failure>)>);
+
+    impl Callers for Answers {
+        type Reply = ();
+        type Writer = &'static str;
+        type Waiter = &'static str;
+        type Requester = &'static str;
+
+        fn written(&mut self, writer: &'static str, _: usize, outcome: Result<(), Failure>) {
+            self.0.push((writer, outcome.err()));
+        }
+
+        fn released(&mut self, waiter: &'static str, outcome: Result<(), Failure>) {
+            self.0.push((waiter, outcome.err()));
+        }
+
+        fn answered(&mut self, requester: &'static str, outcome: Result<MemberReply, Failure>) {
+            self.0.push((requester, outcome.err()));
+        }
+    }
+
+    fn at(seconds: u64) -> Time {
+        Time::ZERO + Duration::from_secs(seconds)
+    }
+
+    fn waiters() -> (Waiters<Answers>, Answers) {
+        let settings = Settings::timed(Duration::from_millis(100), Duration::from_secs(1));
+        (Waiters::new(&settings, 0), Answers::default())
+    }
+
+    /// A request without a response is repeated, once for each time that it was sent; an answered one is not.
+    #[test]
+    fn requests_are_repeated() {
+        let (mut waiters, mut answers) = waiters();
+        for (second, name) in (0..).zip(["first", "second", "third"]) {
+            let number = waiters.add_request(at(second), MemberRequest::Renew(1), Some(name));
+            waiters.note_sent(at(second), number);
+        }
+        waiters.end_request(1, Ok(MemberReply::NoLease), &mut answers);
+        waiters.park_sent(at(1));
+        assert_eq!((waiters.unpark(), waiters.first_sent()), (vec![Who::Request(2)], Some(at(2))));
+        waiters.note_sent(at(3), 3);
+        waiters.park_sent(at(9));
+        assert_eq!(waiters.unpark(), [Who::Request(3)]);
+    }
+
+    /// Clients time out in order, and answered ones do not.
+    #[test]
+    fn waiting_ends_in_time() {
+        let (mut waiters, mut answers) = waiters();
+        waiters.add_command(at(0), 1, Bytes::from_static(b"x"), Writer::Client("put"));
+        let barrier = waiters.add_barrier(at(1), vec![Reader::Client("get")]);
+        waiters.expire(at(6), &mut answers, |_| Cause::Plain);
+        waiters.end_barrier(barrier, &Ok(()), &mut answers);
+        waiters.expire(
+            at(60),
+            &mut answers,
+            |since| if since == at(0) { Cause::LeaderLost } else { Cause::Plain },
+        );
+        assert_eq!(answers.0, [("get", None), ("put", Some(Failure::TimedOut(Cause::LeaderLost)))]);
+        assert!(waiters.is_empty() && waiters.deadline().is_none());
+    }
+}

@@ -1,0 +1,40 @@
+//! The memory that waits for the disk.
+//!
+//! A protocol bounds its undecided entries. But it may deliver and drop an entry that the others have made durable,
+//! while this replica's own record of it still waits in the disk's queue.
+
+use std::collections::VecDeque;
+
+use synod_core::Lsn;
+
+/// Sizes by the record whose durability frees them.
+#[derive(Debug, Default)]
+pub(crate) struct Unsynced {
+    held: VecDeque<(Lsn, usize)>,
+    bytes: usize,
+}
+
+impl Unsynced {
+    /// What a record counts for without its commands: itself, and the messages that wait for it.
+    pub(crate) const RECORD_BYTES: usize = 256;
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Counts bytes until the record `written` is durable; records ascend.
+    pub(crate) fn add(&mut self, written: Lsn, bytes: usize) {
+        self.bytes += bytes;
+        match self.held.back_mut() {
+            Some((last, held)) if *last == written => *held += bytes,
+            _ => self.held.push_back((written, bytes)),
+        }
+    }
+
+    /// Every record up to `durable` is on disk.
+    pub(crate) fn release(&mut self, durable: Lsn) {
+        while let Some((_, bytes)) = self.held.pop_front_if(|(written, _)| *written <= durable) {
+            self.bytes -= bytes;
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Connections between members, as in the server: each member dials its peers, and sends only after a handshake.
+//!
+//! The receiver's node decides whom it admits. A connection closes when its receiver ends or drops the peer, when it is
+//! reset, and when pings stay unanswered. Packets in flight outlive it, which is harder on protocols than TCP.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use synod_core::{NodeId, Time};
+use synod_kv::level::Level;
+use synod_node::{Greeting, KnownPeers, LinkEvent, Rejection};
+
+use super::{Event, Waits, World, turn_after_pause};
+use crate::family::Family;
+use crate::trace::What;
+
+/// A connection closes after this many pings in a row without an answer.
+const SILENT_PINGS: u32 = 5;
+
+/// One member's connection to a peer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Connection {
+    state: State,
+    /// Identifies the attempt: steps of earlier ones are ignored.
+    attempt: u64,
+    silent_pings: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Down,
+    Dialling,
+    Up,
+}
+
+/// The next thing that happens to the connection from one member to another.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Step {
+    from: NodeId,
+    to: NodeId,
+    attempt: u64,
+    what: Stage,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stage {
+    Dial,
+    /// The greeting arrives.
+    Hello,
+    /// The answer arrives.
+    Answer(Result<Level, Rejection>),
+    Closed,
+}
+
+impl<F: Family> World<F> {
+    fn connection(&mut self, from: NodeId, to: NodeId) -> Option<&mut Connection> {
+        self.nodes.get_mut(from.0 as usize - 1)?.running.as_mut()?.connections.get_mut(&to)
+    }
+
+    /// Whether a member can send to another.
+    pub(super) fn is_up(&mut self, from: NodeId, to: NodeId) -> bool {
+        self.connection(from, to).is_some_and(|connection| connection.state == State::Up)
+    }
+
+    /// Whether a running member has another among its peers.
+    pub(super) fn wants(&self, id: NodeId, peer: NodeId) -> bool {
+        self.nodes[id.0 as usize - 1]
+            .running
+            .as_ref()
+            .is_some_and(|running| running.connections.contains_key(&peer))
+    }
+
+    fn is_parted(&self, one: NodeId, other: NodeId) -> bool {
+        self.network.is_cut(one, other) || self.network.is_cut(other, one)
+    }
+
+    /// Schedules a step of the present attempt, after the time of a packet and `pause`.
+    fn schedule(&mut self, from: NodeId, to: NodeId, pause: Duration, what: Stage) {
+        let at = self.now + self.network.rates.delay_min + pause;
+        if let Some(Connection { attempt, .. }) = self.connection(from, to).copied() {
+            self.events.push(at, Event::Connection(Step { from, to, attempt, what }));
+        }
+    }
+
+    /// Begins a new attempt after `pause`; without one, the connection stays down until its peer starts.
+    fn redial(&mut self, from: NodeId, to: NodeId, pause: Option<Duration>) {
+        self.attempts += 1;
+        let down = Connection { state: State::Down, attempt: self.attempts, silent_pings: 0 };
+        let Some(running) = &mut self.node(from).running else { return };
+        running.connections.insert(to, down);
+        if let Some(pause) = pause {
+            self.schedule(from, to, pause, Stage::Dial);
+        }
+    }
+
+    /// The dialling member learns that its connection has closed, unless the network hides that.
+    pub(super) fn close(&mut self, from: NodeId, to: NodeId) {
+        if self.is_up(from, to) && !self.network.is_cut(to, from) {
+            self.schedule(from, to, Duration::ZERO, Stage::Closed);
+        }
+    }
+
+    /// Closes the connections of all others to this member.
+    pub(super) fn close_all_to(&mut self, id: NodeId) {
+        (1..=self.nodes.len() as u64).for_each(|other| self.close(NodeId(other), id));
+    }
+
+    /// Closes all connections from and to a member.
+    pub(super) fn reset_connections(&mut self, id: NodeId) {
+        self.close_all_to(id);
+        (1..=self.nodes.len() as u64).for_each(|other| self.close(id, NodeId(other)));
+    }
+
+    /// A member has started: those who know it find it with their next attempt.
+    pub(super) fn let_dial(&mut self, id: NodeId) {
+        for other in (1..=self.nodes.len() as u64).map(NodeId) {
+            self.dial_if_down(other, id, self.plan.election / 4);
+        }
+    }
+
+    fn dial_if_down(&mut self, from: NodeId, to: NodeId, pause: Duration) {
+        if self.connection(from, to).is_some_and(|connection| connection.state == State::Down) {
+            self.redial(from, to, Some(pause));
+        }
+    }
+
+    /// A node has new peers.
+    pub(super) fn set_peers(&mut self, id: NodeId, known: KnownPeers, barred: &BTreeSet<NodeId>) {
+        let wanted: BTreeSet<NodeId> =
+            known.addresses.keys().copied().filter(|peer| *peer != id && !barred.contains(peer)).collect();
+        let node = self.node(id);
+        let before = std::mem::replace(&mut node.known, known);
+        let Some(running) = &mut node.running else { return };
+        let is_stale = |peer: &NodeId| {
+            !wanted.contains(peer) || before.addresses.get(peer) != node.known.addresses.get(peer)
+        };
+        let dropped: Vec<NodeId> =
+            running.connections.extract_if(.., |peer, _| is_stale(peer)).map(|(peer, _)| peer).collect();
+        dropped.into_iter().for_each(|peer| self.close(peer, id));
+        for peer in wanted {
+            if !self.wants(id, peer) {
+                self.redial(id, peer, Some(Duration::ZERO));
+            }
+        }
+    }
+
+    pub(super) fn step_connection(&mut self, step: Step) {
+        let Step { from, to, attempt, what } = step;
+        if self.connection(from, to).is_none_or(|connection| connection.attempt != attempt) {
+            return;
+        }
+        if let Some(until) = self.paused(if matches!(what, Stage::Hello) { to } else { from }) {
+            return self.events.push(turn_after_pause(until, Waits::Packets), Event::Connection(step));
+        }
+        let backoff = Some(self.plan.election / 4);
+        match what {
+            Stage::Closed => {
+                self.redial(from, to, Some(Duration::ZERO));
+                self.with(from, |member, now| member.link(now, to, LinkEvent::Down));
+            }
+            _ if self.node(to).running.is_none() => self.redial(from, to, None),
+            _ if self.is_parted(from, to) => self.redial(from, to, backoff),
+            Stage::Dial => {
+                self.connection(from, to)
+                    .into_iter()
+                    .for_each(|connection| connection.state = State::Dialling);
+                self.schedule(from, to, Duration::ZERO, Stage::Hello);
+            }
+            Stage::Hello => self.greet(from, to),
+            Stage::Answer(Ok(level)) => {
+                self.connection(from, to).into_iter().for_each(|connection| connection.state = State::Up);
+                self.with(from, |member, now| member.link(now, to, LinkEvent::Up(level)));
+            }
+            Stage::Answer(Err(rejection)) => {
+                self.recorder
+                    .note(self.now, Some(to), || What::Note(format!("refuses a connection: {rejection}")));
+                self.redial(from, to, backoff);
+                if rejection == Rejection::Removed(from) {
+                    self.with(from, |member, now| member.link(now, to, LinkEvent::Removed));
+                }
+            }
+        }
+    }
+
+    fn greet(&mut self, from: NodeId, to: NodeId) {
+        self.counts.handshakes += 1;
+        let greeting = Greeting { from, addresses: self.node(from).urls(), level: self.node(from).level };
+        let mut answer = Ok(self.node(to).level);
+        self.with(to, |member, now| answer = member.admit(now, greeting).and(answer));
+        self.schedule(from, to, Duration::ZERO, Stage::Answer(answer));
+        if answer.is_ok() {
+            self.dial_if_down(to, from, Duration::ZERO);
+        }
+    }
+
+    /// The time after which a peer counts as steadily connected. Runs without membership requests do not need that,
+    /// and save the pings.
+    pub(super) fn steady_after(&self) -> Duration {
+        if self.has_requests() { self.plan.election * 2 } else { Duration::from_secs(1 << 27) }
+    }
+
+    /// Every member pings its peers.
+    pub(super) fn ping(&mut self) {
+        self.events.push(self.now + self.steady_after() / 2, Event::Pings);
+        for from in (1..=self.nodes.len() as u64).map(NodeId) {
+            let running = self.nodes[from.0 as usize - 1].running.iter();
+            let connections = running.flat_map(|running| &running.connections);
+            let peers: Vec<NodeId> =
+                connections.filter(|(_, it)| it.state == State::Up).map(|(to, _)| *to).collect();
+            if peers.is_empty() || self.paused(from).is_some() {
+                continue;
+            }
+            let answered: Vec<NodeId> =
+                peers.into_iter().filter(|to| self.is_ping_answered(from, *to)).collect();
+            self.with(from, |member, now: Time| {
+                answered.into_iter().for_each(|to| member.link(now, to, LinkEvent::Answered));
+            });
+        }
+    }
+
+    fn is_ping_answered(&mut self, from: NodeId, to: NodeId) -> bool {
+        let answers = !self.is_parted(from, to) && self.wants(to, from) && self.paused(to).is_none();
+        let Some(connection) = self.connection(from, to) else { return false };
+        connection.silent_pings = if answers { 0 } else { connection.silent_pings + 1 };
+        if connection.silent_pings == SILENT_PINGS {
+            self.schedule(from, to, Duration::ZERO, Stage::Closed);
+        }
+        answers
+    }
+}

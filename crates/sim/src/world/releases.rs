@@ -1,0 +1,62 @@
+//! Members of an older release: it announces no feature level, and does not know the commands for users.
+//!
+//! Such a member must never be sent one of them. A member that was rolled back may find one in its log or snapshot,
+//! and must stop then.
+
+use std::time::Duration;
+
+use synod_core::{NodeId, Protocol as _};
+use synod_kv::auth::AuthOp;
+use synod_kv::level::Level;
+use synod_kv::op::Op;
+
+use super::World;
+use crate::family::Family;
+use crate::faults::FaultKind;
+use crate::trace::{Lasts, What};
+
+impl<F: Family> World<F> {
+    /// Restarts a member with the other release.
+    pub(super) fn change_release(&mut self, id: NodeId, may_roll_back: bool, down: Duration) {
+        let node = self.node(id);
+        let is_older = node.level < Level::CURRENT;
+        // Where members may lie, an unknown command cannot stop one.
+        if !(is_older || may_roll_back && F::Protocol::PEERS_ARE_HONEST) {
+            return;
+        }
+        node.level = if is_older { Level::CURRENT } else { Level::UNANNOUNCED };
+        node.is_rolled_back = !is_older;
+        let text = if is_older { "is upgraded" } else { "is rolled back to an older release" };
+        self.fault(Some(id), FaultKind::OlderRelease, Lasts::AMoment, || text.to_owned());
+        self.crash(id, None, down);
+    }
+
+    /// A client adds a role at a member of the current release.
+    pub(super) fn send_new_command(&mut self, draw: u64) {
+        let Some((id, _)) = self.any_open(draw) else { return };
+        if self.node(id).level == Level::CURRENT {
+            self.fault(Some(id), FaultKind::OlderRelease, Lasts::AMoment, || {
+                "is asked to add a role".to_owned()
+            });
+            let payload = Op::Auth(AuthOp::RoleAdd { role: format!("r{draw:x}") }).payload();
+            self.with(id, |member, now| member.propose(now, payload, (None, None)));
+        }
+    }
+
+    /// A member of the older release has met a command or a snapshot that it does not know. It is upgraded.
+    pub(super) fn stop_as_older(&mut self, id: NodeId, error: &str) {
+        self.recorder.note(self.now, Some(id), || What::Fault(format!("stops: {error}")));
+        if !self.node(id).is_rolled_back && self.ledger.members().is_none_or(|members| members.contains(id)) {
+            self.broken(("an older member is sent only what it knows", format!("{id:?} stops: {error}")));
+        }
+        self.counts.stopped += 1;
+        self.change_release(id, false, self.plan.election);
+    }
+
+    /// Upgrades all members.
+    pub(super) fn upgrade_all(&mut self) {
+        for id in (1..=self.nodes.len() as u64).map(NodeId) {
+            self.change_release(id, false, Duration::ZERO);
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Operators who change the members as clients of the server do, and the oracles for membership.
+//!
+//! Requests go to any member, and often contradict one that another member gets at the same moment. A new machine
+//! starts when a member would describe it to a joining process.
+
+use std::collections::BTreeSet;
+
+use synod_core::{Index, Members, NodeId, Role};
+use synod_kv::level::Level;
+use synod_node::{Edit, Guard, MemberChange, MemberRequest};
+
+use super::nemesis::{MACHINES_MAX, VOTERS_MAX};
+use super::node::Joined;
+use super::{Event, World};
+use crate::family::Family;
+use crate::faults::{Cue, FaultKind};
+use crate::machine::mix;
+use crate::oracle::ledger::Judging;
+use crate::swarm::Changes;
+use crate::trace::Lasts;
+
+/// The history of the decided configurations.
+#[derive(Default)]
+pub(super) struct Membership {
+    at: Index,
+    present: BTreeSet<NodeId>,
+    removed: BTreeSet<NodeId>,
+}
+
+impl Membership {
+    pub(super) fn founded_by(founders: u64) -> Membership {
+        Membership { present: (1..=founders).map(NodeId).collect(), ..Membership::default() }
+    }
+}
+
+impl<F: Family> World<F> {
+    /// Whether operators send membership requests in this run.
+    pub(super) fn has_requests(&self) -> bool {
+        self.plan.changes_members() && self.plan.changes == Changes::Requested
+    }
+
+    /// A member that serves clients, and its configuration.
+    pub(super) fn any_open(&mut self, draw: u64) -> Option<(NodeId, Members)> {
+        let mut open: Vec<NodeId> =
+            self.nodes.iter().map(|node| node.id).filter(|id| self.is_open(*id)).collect();
+        open.retain(|id| self.paused(*id).is_none());
+        let id = *open.get(draw as usize % open.len().max(1))?;
+        Some((id, self.node(id).running.as_ref()?.replica().status().members))
+    }
+
+    /// One request, or two that contradict each other.
+    pub(super) fn request_changes(&mut self, draw: u64) {
+        let Some((_, members)) = self.any_open(draw >> 16) else { return };
+        let pick =
+            |from: &BTreeSet<NodeId>| from.iter().copied().nth((draw >> 8) as usize % from.len().max(1));
+        let can_grow = self.nodes.len() + 2 < MACHINES_MAX && members.voters.len() < VOTERS_MAX;
+        let edits = match (draw % 8, pick(&members.learners), pick(&members.voters)) {
+            (0 | 1, Some(learner), _) => vec![Edit::Promote(learner)],
+            (2, Some(learner), _) => vec![Edit::Remove(learner), Edit::Promote(learner)],
+            (0..=3, ..) if can_grow => vec![self.addition(None, draw % 8 != 3, draw)],
+            (4, ..) if can_grow => {
+                let first = self.addition(None, draw & 8 == 0, draw);
+                let twin = self.addition(Some(first.member()), true, draw);
+                vec![first, twin]
+            }
+            (.., Some(voter)) if members.voters.len() > 2 => vec![Edit::Remove(voter)],
+            _ => return,
+        };
+        for (number, edit) in (1..).zip(edits) {
+            self.request(FaultKind::Members, edit, mix(number, draw));
+        }
+    }
+
+    /// Promotes a learner, or adds one, until there are enough voters.
+    pub(super) fn grow(&mut self, voters: usize, draw: u64) {
+        let Some((_, members)) = self.any_open(draw) else { return };
+        let edit = match members.learners.first() {
+            _ if members.voters.len() >= voters => return,
+            Some(learner) => Edit::Promote(*learner),
+            None if self.nodes.len() + 2 < MACHINES_MAX => self.addition(None, true, draw),
+            None => return,
+        };
+        self.request(FaultKind::Growth, edit, draw);
+    }
+
+    /// The addition of a new machine, which has the address of `twin` or one of its own.
+    fn addition(&mut self, twin: Option<NodeId>, is_learner: bool, draw: u64) -> Edit {
+        let id = NodeId(self.nodes.len() as u64 + 1);
+        self.add_machine(id, Joined::Requested);
+        let is_older = self.plan.faults.has(FaultKind::OlderRelease) && (draw >> 32).is_multiple_of(4);
+        let node = self.node(id);
+        (node.address, node.held_down) = (twin.unwrap_or(id), true);
+        if is_older {
+            node.level = Level::UNANNOUNCED;
+        }
+        Edit::Add { id, peer_urls: node.urls(), is_learner }
+    }
+
+    fn request(&mut self, kind: FaultKind, edit: Edit, draw: u64) {
+        let Some((id, _)) = self.any_open(draw >> 24) else { return };
+        let guard = if draw.is_multiple_of(4) { Guard::None } else { Guard::Quorum };
+        self.fault(Some(id), kind, Lasts::AMoment, || format!("is asked for {edit:?}"));
+        let request = MemberRequest::Change(MemberChange { edit, guard, learners_max: 2, is_repeat: false });
+        self.with(id, |member, now| member.request(now, request, None));
+        self.asked_for = Some(FaultKind::Members);
+        self.cue(Cue::Asked, self.leader().unwrap_or(id));
+    }
+
+    /// Starts the requested machines that this configuration names for the first time.
+    pub(super) fn start_added(&mut self, latest: &Members) {
+        for id in latest.all() {
+            if self.node(id).joined == Joined::Requested && self.node(id).known.addresses.is_empty() {
+                self.introduce(id, latest);
+                self.node(id).held_down = false;
+                self.events.push(self.now, Event::Start { node: id });
+            }
+        }
+    }
+
+    /// Tells a machine the addresses of these members, and its own.
+    pub(super) fn introduce(&mut self, id: NodeId, members: &Members) {
+        let addresses = members.all().chain([id]).map(|other| (other, self.node(other).urls())).collect();
+        self.node(id).known.addresses = addresses;
+    }
+
+    /// Checks a decided configuration: nobody returns, and no two members have one address.
+    pub(super) fn judge_configuration(&mut self, at: Index, members: &Members) {
+        if self.ledger.judging() != Judging::Places || at <= self.membership.at {
+            return;
+        }
+        let present: BTreeSet<NodeId> = members.all().collect();
+        if let Some(back) = present.intersection(&self.membership.removed).next() {
+            self.broken(("a removed member never returns", format!("{back:?} is a member again at {at:?}")));
+        }
+        let addresses: BTreeSet<NodeId> =
+            present.iter().map(|id| self.nodes[id.0 as usize - 1].address).collect();
+        if addresses.len() < present.len() {
+            let what = format!("two of {present:?} have one address at {at:?}");
+            self.broken(("every member has an address of its own", what));
+        }
+        let Membership { present: before, mut removed, .. } = std::mem::take(&mut self.membership);
+        removed.extend(before.difference(&present));
+        self.membership = Membership { at, present, removed };
+    }
+
+    /// Checks that the store of a leader that is up to date has the address of every member that was requested.
+    pub(super) fn judge_addresses(&mut self, id: NodeId) {
+        let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
+        let standing = running.member.standing();
+        let is_current =
+            matches!(standing.role, Role::Leader | Role::Proposer) && standing.applied == standing.decided;
+        if !self.has_requests() || self.ledger.judging() != Judging::Places || !is_current {
+            return;
+        }
+        let stored = running.replica().machine().store.members();
+        let lacks = |member: &NodeId| {
+            self.nodes[member.0 as usize - 1].joined == Joined::Requested
+                && stored.get(&member.0).is_none_or(|attributes| attributes.peer_urls.is_empty())
+        };
+        let lacking = synod_core::Protocol::members_in_force(running.replica().protocol()).all().find(lacks);
+        if let Some(member) = lacking {
+            self.broken(("every member has an address of its own", format!("{id:?} has none of {member:?}")));
+        }
+    }
+
+    /// A member stops because it was removed.
+    pub(super) fn depart(&mut self, id: NodeId) {
+        if self.ledger.judging() == Judging::Places && self.membership.present.contains(&id) {
+            self.broken(("no stop without a cause", format!("{id:?} stops as removed, and is a member")));
+        }
+        self.counts.departed += 1;
+        self.take_down(id);
+    }
+
+    /// Removed members that still run, although the cluster knows them and they know one of its voters.
+    pub(super) fn untold(&self) -> Vec<NodeId> {
+        let voters = self.voters();
+        let is_untold = |id: &NodeId| {
+            let node = &self.nodes[id.0 as usize - 1];
+            (node.has_published || node.joined == Joined::AtFirst)
+                && voters.iter().any(|voter| self.wants(*id, *voter))
+        };
+        self.membership.removed.iter().copied().filter(is_untold).collect()
+    }
+}

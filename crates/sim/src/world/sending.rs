@@ -1,0 +1,237 @@
+//! The way of a message from one member to another, and crashes at a send.
+
+use std::fmt::{self, Write as _};
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_core::{NodeId, Wire};
+use synod_node::Envelope;
+use synod_replica::Packet;
+
+use super::{Body, Event, MessageOf, Waits, World, turn_after_pause};
+use crate::family::Family;
+use crate::faults::{FaultKind, Packets, Side};
+use crate::network::{Fate, Form, Load, NODES_MAX};
+use crate::packet::{kind_of, show_envelope};
+use crate::trace::What;
+
+/// The number of latest promises that are kept for each replica.
+const PROMISES_MAX: usize = 8;
+
+/// The number of packets sent of each kind.
+#[derive(Default)]
+pub(super) struct Kinds {
+    /// The first bytes of the kind's name, and the count.
+    kinds: Vec<([u8; KIND_BYTES], u64)>,
+    all: u64,
+}
+
+const KIND_BYTES: usize = 14;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rarity {
+    Rare,
+    Common,
+}
+
+/// Takes the variant's name from a message's debug output, and then stops the formatting.
+struct KindOf([u8; KIND_BYTES], usize);
+
+impl fmt::Write for KindOf {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        for byte in text.bytes() {
+            if self.1 == KIND_BYTES || !byte.is_ascii_alphanumeric() {
+                return Err(fmt::Error);
+            }
+            self.0[self.1] = byte;
+            self.1 += 1;
+        }
+        Ok(())
+    }
+}
+
+impl Kinds {
+    /// Counts a packet, and returns whether its kind is rare.
+    fn count<M: fmt::Debug>(&mut self, envelope: &Envelope<M>) -> Rarity {
+        let mut kind = KindOf([0; KIND_BYTES], 0);
+        let _ = match envelope {
+            Envelope::Packet(Packet::Protocol(message)) => write!(kind, "{message:?}"),
+            Envelope::Packet(Packet::Chunk(_)) => kind.write_str("Chunk"),
+            Envelope::Packet(Packet::Held { .. }) => kind.write_str("Held"),
+            Envelope::Packet(Packet::Arrived { .. }) => kind.write_str("Arrived"),
+            Envelope::Packet(Packet::Rejected { .. }) => kind.write_str("Rejected"),
+            Envelope::Request(..) => kind.write_str("Request"),
+            Envelope::Reply(..) => kind.write_str("Response"),
+        };
+        self.all += 1;
+        let count = match self.kinds.iter_mut().find(|(known, _)| *known == kind.0) {
+            Some((_, count)) => {
+                *count += 1;
+                *count
+            }
+            None => {
+                self.kinds.push((kind.0, 1));
+                1
+            }
+        };
+        if count * 50 < self.all { Rarity::Rare } else { Rarity::Common }
+    }
+}
+
+impl<F: Family> World<F> {
+    pub(super) fn arrive(&mut self, flight: u64, from: NodeId, to: NodeId, body: Body<MessageOf<F>>) {
+        if let Some(until) = self.paused(to) {
+            let turn = turn_after_pause(until, Waits::Packets);
+            return self.events.push(turn, Event::Arrive { flight, from, to, body });
+        }
+        let why = if self.network.is_cut(from, to) {
+            Some("the link is cut")
+        } else if self.node(to).running.is_none() {
+            self.close(from, to);
+            Some("nobody is there")
+        } else if !self.wants(to, from) {
+            self.close(from, to);
+            Some("the connection is closed")
+        } else {
+            None
+        };
+        if let Some(why) = why {
+            self.recorder.note(self.now, Some(from), || What::Lost { flight, from, to, why });
+            return;
+        }
+        let packet = match body {
+            Body::Value(packet) => packet,
+            Body::Frame(bytes, sum) if crc32c::crc32c(&bytes) != sum => {
+                self.counts.frames_refused += 1;
+                let why = "the checksum is wrong";
+                self.recorder.note(self.now, Some(from), || What::Lost { flight, from, to, why });
+                return;
+            }
+            Body::Frame(bytes, _) => match Envelope::decode_all(bytes) {
+                Ok(packet) => packet,
+                Err(error) => {
+                    return self
+                        .broken(("messages survive encoding", format!("{from:?} to {to:?}: {error}")));
+                }
+            },
+        };
+        self.stir(from.0 << 32 | to.0);
+        if self.recorder.is_on() {
+            let text = show_envelope(&packet);
+            self.recorder.note(self.now, Some(to), || What::Arrived { flight, from, text });
+        }
+        if let Envelope::Packet(Packet::Protocol(message)) = &packet
+            && self.plan.liars.contains(&to)
+        {
+            self.heard_by_liars.hear(from, message.clone());
+        }
+        self.with(to, |member, now| member.receive(now, from, packet));
+    }
+
+    /// Whether the process ends at this packet, and whether before or after sending it.
+    pub(super) fn ends_at_this_send(&mut self, id: NodeId, packet: &Envelope<MessageOf<F>>) -> Option<Side> {
+        if !self.plan.faults.has(FaultKind::CrashPoint) {
+            return None;
+        }
+        let rarity = self.kinds_sent.count(packet);
+        let sends = self.node(id).sends_left.as_mut()?;
+        if sends.packets == Packets::Rare && rarity == Rarity::Common {
+            return None;
+        }
+        if sends.skip > 0 {
+            sends.skip -= 1;
+            return None;
+        }
+        let side = sends.side;
+        let kind = kind_of(&show_envelope(packet)).to_owned();
+        let moment = if side == Side::Before { "before" } else { "after" };
+        self.recorder.note(self.now, Some(id), || What::Fault(format!("ends {moment} it sends {kind}")));
+        *self.counts.send_crashes.entry((moment, kind)).or_default() += 1;
+        Some(side)
+    }
+
+    pub(super) fn send(&mut self, from: NodeId, to: NodeId, packet: Envelope<MessageOf<F>>) {
+        let packet = match packet {
+            Envelope::Packet(packet) if self.plan.liars.contains(&from) => {
+                return self.send_lies(from, to, packet);
+            }
+            other => other,
+        };
+        let node = self.node(from);
+        if let Envelope::Packet(Packet::Protocol(message)) = &packet
+            && let Some(running) = &node.running
+            && let Some(promise) = F::promise(message, running.replica().protocol())
+            && node.promised.back() != Some(&promise)
+        {
+            // A promise can be lost without a crash: check earlier ones whenever a replica makes another.
+            let protocol = running.replica().protocol();
+            let forgot = node.promised.iter().find_map(|promised| F::forgot(promised, protocol));
+            node.promised.push_back(promise);
+            if node.promised.len() > PROMISES_MAX {
+                node.promised.pop_front();
+            }
+            if let Some(what) = forgot.filter(|_| !node.harmed) {
+                self.broken(("promises are kept", format!("{from:?} told others something else: {what}")));
+            }
+        }
+        self.post(from, to, packet);
+    }
+
+    pub(super) fn post(&mut self, from: NodeId, to: NodeId, packet: Envelope<MessageOf<F>>) {
+        self.flights += 1;
+        self.counts.packets += 1;
+        let flight = self.flights;
+        if self.recorder.is_on() {
+            let text = show_envelope(&packet);
+            self.recorder.note(self.now, Some(from), || What::Sent { flight, to, text });
+        }
+        if to.0 == 0 || to.0 as usize > self.nodes.len() || to.0 as usize >= NODES_MAX {
+            return; // No replica has this ID now.
+        }
+        if !self.is_up(from, to) {
+            let why = "there is no connection";
+            return self.recorder.note(self.now, Some(from), || What::Lost { flight, from, to, why });
+        }
+        let is_bulk = matches!(packet, Envelope::Packet(Packet::Chunk(_)));
+        let takes = match self.byte_takes[usize::from(is_bulk)] {
+            Duration::ZERO => Duration::ZERO,
+            each => each * packet.to_bytes().len() as u32,
+        };
+        match self.network.fate(self.now, from, to, Load { is_bulk, takes }) {
+            Fate::Lost => {
+                let why = "on the way";
+                self.recorder.note(self.now, Some(from), || What::Lost { flight, from, to, why });
+            }
+            Fate::Arrives { at, again, form } => {
+                if let Some(again) = again {
+                    let body = Body::Value(packet.clone());
+                    self.events.push(again, Event::Arrive { flight, from, to, body });
+                }
+                let body = match form {
+                    Form::Value => Body::Value(packet),
+                    Form::Encoded | Form::Corrupt => self.frame(&packet, form),
+                };
+                self.events.push(at, Event::Arrive { flight, from, to, body });
+            }
+        }
+    }
+
+    pub(super) fn frame(&mut self, packet: &Envelope<MessageOf<F>>, form: Form) -> Body<MessageOf<F>> {
+        let bytes = packet.to_bytes();
+        let sum = crc32c::crc32c(&bytes);
+        self.stir(u64::from(sum));
+        if form != Form::Corrupt || bytes.is_empty() {
+            return Body::Frame(bytes, sum);
+        }
+        *self.counts.faults.entry(FaultKind::Corrupt).or_default() += 1;
+        let mut damaged = bytes.to_vec();
+        // Corrupted bytes must not crash the decoder, even without a checksum in front of it.
+        for _ in 0..=self.network.draw(3) {
+            let bit = self.network.draw(damaged.len() as u64 * 8) as usize;
+            damaged[bit / 8] ^= 1 << (bit % 8);
+        }
+        let damaged = Bytes::from(damaged);
+        let _ = Envelope::<MessageOf<F>>::decode_all(damaged.clone());
+        Body::Frame(damaged, sum)
+    }
+}

@@ -1,0 +1,88 @@
+//! Trials of a cluster that has recovered, with all of its voters running.
+//!
+//! The liveness phase shows progress on a quiet, fast network. These show what users need beyond that: a leader
+//! outlasts a pause that is shorter than the election timeout, and a member catches up over a narrow link while clients
+//! keep writing.
+
+use std::time::Duration;
+
+use synod_core::{Described as _, NodeId};
+
+use super::{LIVENESS_ELECTIONS_MAX, World};
+use crate::family::Family;
+use crate::faults::FaultKind;
+use crate::oracle::ledger::Judging;
+use crate::trace::What;
+
+/// The number of election timeouts that a snapshot takes on a narrow link.
+pub(super) const SNAPSHOT_ELECTIONS: u32 = 6;
+/// The number of writes in each election timeout.
+const WRITES: u32 = 8;
+
+impl<F: Family> World<F> {
+    /// Runs the trials that suit this run.
+    pub(super) fn run_trials(&mut self, core: &[NodeId]) {
+        let voters = self.voters();
+        let is_whole = voters.iter().all(|id| core.contains(id) && self.is_open(*id));
+        if !is_whole || self.ledger.judging() != Judging::Places {
+            return;
+        }
+        self.pause_the_leader();
+        if self.plan.faults.has(FaultKind::Bandwidth) && F::Protocol::losses_max(voters.len()) > 0 {
+            self.catch_up_under_load();
+        }
+    }
+
+    fn pause_the_leader(&mut self) {
+        let (Some((heartbeat, timeout)), Some((since, leader, _))) =
+            (F::timing(&self.plan.options), self.elected)
+        else {
+            return;
+        };
+        if self.leader() != Some(leader) || self.now.since(since) < self.plan.answer * 2 {
+            return;
+        }
+        let (pause, voters) = ((timeout - heartbeat) / 2, self.voters());
+        self.recorder.note(self.now, Some(leader), || What::Fault(format!("stands still for {pause:?}")));
+        self.stand_still(leader, pause);
+        self.run_for(timeout);
+        if self.leader() != Some(leader) && self.voters() == voters {
+            let what =
+                format!("{leader:?} is deposed after a pause of {pause:?}; the timeout is {timeout:?}");
+            self.broken(("the election timeout is honoured", what));
+        }
+    }
+
+    fn catch_up_under_load(&mut self) {
+        let (mut voters, leader) = (self.voters(), self.leader());
+        voters.sort_by_key(|id| Some(*id) == leader);
+        let [late, .., writer] = voters[..] else { return };
+        self.take_down(late);
+        (0..SNAPSHOT_ELECTIONS).for_each(|_| self.write_for_an_election(writer));
+        let running = self.nodes.iter().filter_map(|node| node.running.as_ref()?.replica().snapshot());
+        let bytes =
+            running.map(|snapshot| snapshot.bytes).max().unwrap_or_default().max(super::lives::BALLAST_BYTES);
+        self.byte_takes = [Duration::ZERO, self.plan.election * SNAPSHOT_ELECTIONS / bytes as u32];
+        self.recorder.note(self.now, Some(late), || What::Fault("returns over a narrow link".to_owned()));
+        self.bring_up(late);
+        for _ in 0..2 * LIVENESS_ELECTIONS_MAX {
+            let decided = self.ledger.len() as u64;
+            self.write_for_an_election(writer);
+            if self.stands_behind(late) >= Some(decided)
+                || !self.voters().contains(&late)
+                || self.violation.is_some()
+            {
+                return;
+            }
+        }
+        let (has, decided) = (self.stands_behind(late).unwrap_or_default(), self.ledger.len());
+        self.broken(("a connected member catches up", format!("{late:?} has {has} of {decided} commands")));
+    }
+
+    fn write_for_an_election(&mut self, at: NodeId) {
+        for _ in 0..WRITES {
+            self.submit(at);
+            self.run_for(self.plan.election / WRITES);
+        }
+    }
+}
