@@ -219,7 +219,8 @@ impl Roster {
         if !self.founders.contains(id) {
             return self.attributes(id).is_some_and(|stored| !stored.has_started());
         }
-        let has_run = |id: &NodeId| self.attributes(*id).is_some_and(|it| it.has_started() || it.is_tombstone());
+        let has_run =
+            |id: &NodeId| self.attributes(*id).is_some_and(|it| it.has_started() || it.is_tombstone());
         let founders = &self.founders.voters;
         !has_run(&id) && 2 * founders.iter().filter(|id| has_run(id)).count() > founders.len()
     }

@@ -139,6 +139,19 @@ fn truncated() {
     }
 }
 
+/// Zeros over the end of the log and its mark look like an unfinished write, but `applied` proves that it was synced.
+#[test]
+fn zeroed_end() {
+    let specimen = Specimen::make("a", 200, 100, &[], End::Orderly);
+    let log = specimen.files("log-").pop().expect("a log");
+    let mut content = specimen.content(&log);
+    let batches = batches(&content);
+    content[batches[batches.len() / 2]..].fill(0);
+    must_refuse(&specimen, &log, "was synced up to record", |path| {
+        fs::write(path, content).expect("written")
+    });
+}
+
 /// A flipped bit is detected, with the file's name, or is in an unused part.
 #[test]
 fn flipped() {

@@ -1,7 +1,10 @@
 //! Membership changes of a running cluster: adding, promoting, moving, removing and replacing members, and invalid
 //! requests.
 
+mod absences;
+#[path = "../common/mod.rs"]
 mod common;
+mod leadership;
 
 use std::{fs, thread};
 
