@@ -106,7 +106,7 @@ pub trait Protocol: Sized {
 pub struct Retention {
     /// Entries after this position are needed.
     pub after: Index,
-    /// The size of the snapshot. Beyond this many bytes of entries, another snapshot is cheaper.
+    /// Beyond this many bytes of entries, another snapshot is cheaper.
     pub bytes: usize,
 }
 

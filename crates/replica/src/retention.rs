@@ -49,7 +49,9 @@ impl Latecomers {
     ) -> Option<Retention> {
         self.peers.values_mut().for_each(|peer| peer.is_receiving = false);
         for (to, after, bytes) in transfers {
-            let needs = Retention { after, bytes: usize::try_from(bytes).unwrap_or(usize::MAX) };
+            // The log since the snapshot may be as large as it already, and grow by as much during the transfer.
+            let needs =
+                Retention { after, bytes: usize::try_from(bytes).unwrap_or(usize::MAX).saturating_mul(2) };
             self.peers.insert(to, Latecomer { needs, is_receiving: true, idle_checks: 0 });
         }
         if now >= self.check_at {

@@ -147,7 +147,7 @@ impl<E: SnapshotEnd> Snapshots<E> {
 
     /// The position up to which entries may be dropped from memory, if everything up to `delivered` was
     /// delivered. `surplus` returns the oldest entries that exceed a size, up to a limit. Entries that a peer needs
-    /// after a snapshot, sent or still being written, stay up to that snapshot's size or four times the budget.
+    /// after a snapshot, sent or still being written, stay up to the reserve or four times the budget.
     pub(crate) fn droppable(
         &self,
         budget: usize,

@@ -4,9 +4,9 @@
 //! messages about the next sequence numbers; replicas never speak for others. A replica that is behind f + 1
 //! others asks all of them for decided digests, and one of them, in turn, for the contents: it believes what
 //! f + 1 report alike, and discards contents that do not match their digest. Decisions that are no longer kept
-//! come as a snapshot.
+//! come as a snapshot. Its sender keeps the decisions that follow it, and the others keep their digests.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +25,8 @@ const FETCH_MAX: u64 = 64;
 const FETCH_BYTES: usize = 1 << 20;
 /// The number of proposals kept from each sender while their digests are unconfirmed: one reply's worth.
 const FETCHED_MAX: usize = FETCH_MAX as usize;
+/// Digests of decisions that a PBFT replica keeps after it has dropped their contents, for replicas that catch up.
+const DIGESTS_MAX: usize = 1 << 18;
 
 /// The progress of the others, and what this replica lacks.
 #[derive(Debug, Default)]
@@ -40,6 +42,11 @@ pub(super) struct CatchUp {
     found: BTreeMap<(Index, Digest), Arc<Proposal>>,
     /// Whose turn it is to send contents.
     turn: usize,
+    /// The sender of the last snapshot, who alone may still have the contents that follow it.
+    source: Option<Source>,
+    /// The digests of the latest decisions whose contents were dropped, and the position after them.
+    dropped: VecDeque<Digest>,
+    dropped_end: Index,
     /// This replica's position at the last heartbeat.
     was_at: Index,
     /// The request or position whose progress is being timed.
@@ -52,7 +59,35 @@ struct PeerState {
     at: Time,
 }
 
+/// It may lie, so it is asked only for as long as the lag shrinks from one check to the next.
+#[derive(Debug)]
+struct Source {
+    id: NodeId,
+    lag: u64,
+    check_at: Time,
+}
+
 impl CatchUp {
+    /// Keeps the digest of a decision whose contents are dropped.
+    pub(super) fn keep_digest(&mut self, at: Index, digest: Digest) {
+        if std::mem::replace(&mut self.dropped_end, at.next()) != at {
+            self.dropped.clear();
+        } else if self.dropped.len() == DIGESTS_MAX {
+            self.dropped.pop_front();
+        }
+        self.dropped.push_back(digest);
+    }
+
+    fn kept_digest(&self, at: Index) -> Option<Digest> {
+        let back = usize::try_from(self.dropped_end.0.checked_sub(at.0)?).ok()?;
+        self.dropped.get(self.dropped.len().checked_sub(back)?).copied()
+    }
+
+    /// A snapshot from this replica was adopted.
+    pub(super) fn continue_with(&mut self, id: NodeId) {
+        self.source = Some(Source { id, lag: u64::MAX, check_at: Time::ZERO });
+    }
+
     /// The peers' state, for operators.
     pub(super) fn peers(&self, now: Time) -> Vec<Peer> {
         let shown = |(id, heard): (&NodeId, &PeerState)| Peer {
@@ -150,6 +185,7 @@ impl Pbft {
         self.pool.forget_executed(&self.head.executed);
         self.retry_requests(out);
         self.fetch_missing(out);
+        self.check_source();
         if self.state < head {
             self.fetch(self.state.next(), Content::Snapshot, out);
         } else if self.lags() && head == self.catch_up.was_at {
@@ -158,11 +194,23 @@ impl Pbft {
         self.catch_up.was_at = head;
     }
 
-    /// Requests decided digests from all others from here on, and the contents from the next in turn.
+    fn check_source(&mut self) {
+        let lag = self.others_are_at().0.saturating_sub(self.head.point.at.0);
+        if let Some(source) = self.catch_up.source.take_if(|source| source.check_at <= self.now)
+            && (1..source.lag).contains(&lag)
+        {
+            self.catch_up.source =
+                Some(Source { lag, check_at: self.now + self.options.view_timeout, ..source });
+        }
+    }
+
+    /// Requests decided digests from all others from here on, and the contents from the source or the next in turn.
     fn fetch(&mut self, from: Index, content: Content, out: &mut Output<Self>) {
         self.catch_up.turn += 1;
         let others: Vec<NodeId> = self.voters.iter().copied().filter(|it| *it != self.id).collect();
-        let Some(giver) = others.get(self.catch_up.turn % others.len().max(1)) else { return };
+        let in_turn = others.get(self.catch_up.turn % others.len().max(1));
+        let source = self.catch_up.source.as_ref().map(|source| source.id);
+        let Some(giver) = source.as_ref().or(in_turn) else { return };
         for peer in &others {
             let content = if peer == giver { content } else { Content::Digests };
             // A question promises nothing.
@@ -252,20 +300,27 @@ impl Pbft {
         if first == Index::ZERO || first > head {
             return;
         }
-        if content == Content::Snapshot || !self.decided.contains_key(&first) {
-            if content != Content::Digests {
-                self.offer_snapshot(from, first, out);
-            }
-            return;
+        if content == Content::Snapshot || content == Content::Proposals && !self.decided.contains_key(&first)
+        {
+            return self.offer_snapshot(from, first, out);
         }
         let (mut digests, mut proposals, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for at in first.0..=head.0.min(first.0 + FETCH_MAX - 1) {
-            let Some(proposal) = self.decided.get(&Index(at)) else { break };
-            digests.push(proposal.digest());
-            bytes += proposal.bytes();
-            if content == Content::Proposals && (bytes <= FETCH_BYTES || proposals.is_empty()) {
-                proposals.push(proposal.clone());
+        for at in (first.0..=head.0.min(first.0 + FETCH_MAX - 1)).map(Index) {
+            let proposal = self.decided.get(&at);
+            let Some(digest) = proposal.map(|it| it.digest()).or_else(|| self.catch_up.kept_digest(at))
+            else {
+                break;
+            };
+            digests.push(digest);
+            if let Some(proposal) = proposal.filter(|_| content == Content::Proposals) {
+                bytes += proposal.bytes();
+                if bytes <= FETCH_BYTES || proposals.is_empty() {
+                    proposals.push(proposal.clone());
+                }
             }
+        }
+        if digests.is_empty() {
+            return;
         }
         // Facts: executed requests are decided, even if this disk lacks them.
         self.say_early(from, Message::Decided { from: first, digests, proposals }, out);

@@ -88,7 +88,9 @@ impl Pbft {
             && *entry.key() <= covered.min(self.head.point.at)
             && needed.is_none_or(|(after, bytes)| *entry.key() <= after || self.decided_bytes > bytes)
         {
-            self.decided_bytes -= entry.remove().bytes();
+            let (at, proposal) = entry.remove_entry();
+            self.decided_bytes -= proposal.bytes();
+            self.catch_up.keep_digest(at, proposal.digest());
         }
     }
 }

@@ -232,6 +232,7 @@ impl Pbft {
         self.settle_own(at, was_primary, out);
         self.next = self.next.max(at.next());
         self.catch_up.executed(at);
+        self.catch_up.continue_with(from);
         self.attest(out);
         self.take_checkpoint(out);
         if was_primary {

@@ -12,6 +12,7 @@ use synod_node::{Greeting, KnownPeers, LinkEvent, Rejection};
 
 use super::{Event, Waits, World, turn_after_pause};
 use crate::family::Family;
+use crate::swarm::Changes;
 use crate::trace::What;
 
 /// A connection closes after this many pings in a row without an answer.
@@ -182,9 +183,25 @@ impl<F: Family> World<F> {
         }
     }
 
+    fn greeting(&mut self, from: NodeId) -> Greeting {
+        Greeting { from, addresses: self.node(from).urls(), level: self.node(from).level }
+    }
+
+    /// Changes at the protocol itself store no address, so a member is told one when it needs it.
+    pub(super) fn tell_address(&mut self, id: NodeId, of: NodeId) {
+        if self.plan.changes == Changes::Direct && self.plan.changes_members() && !self.wants(id, of) {
+            let (greeting, now) = (self.greeting(of), self.now);
+            let node = self.node(id);
+            if let Some(running) = &mut node.running {
+                // It refuses a member that it knows to be removed.
+                _ = running.member.admit(node.clock.shows(now), greeting);
+            }
+        }
+    }
+
     fn greet(&mut self, from: NodeId, to: NodeId) {
         self.counts.handshakes += 1;
-        let greeting = Greeting { from, addresses: self.node(from).urls(), level: self.node(from).level };
+        let greeting = self.greeting(from);
         let mut answer = Ok(self.node(to).level);
         self.with(to, |member, now| answer = member.admit(now, greeting).and(answer));
         self.schedule(from, to, Duration::ZERO, Stage::Answer(answer));

@@ -83,7 +83,9 @@ impl<F: Family> World<F> {
         // effect.
         let is_due = running.member.deadline().is_some_and(|deadline| deadline <= own);
         let nothing_else = notices.iter().all(|notice| matches!(notice, DiskEvent::Durable(_)));
-        let expects_nothing = nothing_else && !is_due && !running.member.awaits_disk();
+        // The steps of a membership change are polled in any flush.
+        let polls = self.plan.changes_members();
+        let expects_nothing = nothing_else && !is_due && !polls && !running.member.awaits_disk();
         let mut installed = false;
         for notice in notices {
             match &notice {

@@ -132,6 +132,10 @@ impl<F: Family> World<F> {
             Judging::Sets => Audited::with_memory(),
         };
         (machine.is_older, machine.ballast) = (node.level < Level::CURRENT, ballast);
+        if seed.is_multiple_of(4) {
+            // Few keys are enough for a deletion in steps. Members that differ in this must still agree.
+            machine.store.limit_keys_at_once((seed >> 8) as usize % 3);
+        }
         let (peers, host) = (node.known.clone(), Effects::default());
         let member =
             match Member::<F>::open(config, settings, peers, found.recovered, machine, host, || now_own) {

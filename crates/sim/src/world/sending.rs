@@ -189,6 +189,7 @@ impl<F: Family> World<F> {
             return; // No replica has this ID now.
         }
         if !self.is_up(from, to) {
+            self.tell_address(from, to);
             let why = "there is no connection";
             return self.recorder.note(self.now, Some(from), || What::Lost { flight, from, to, why });
         }

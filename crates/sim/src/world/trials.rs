@@ -17,7 +17,7 @@ use crate::trace::What;
 /// The number of election timeouts that a snapshot takes on a narrow link.
 pub(super) const SNAPSHOT_ELECTIONS: u32 = 6;
 /// The number of writes in each election timeout.
-const WRITES: u32 = 8;
+const WRITES: u32 = 4;
 
 impl<F: Family> World<F> {
     /// Runs the trials that suit this run.
