@@ -41,6 +41,7 @@ pub(crate) struct Request<R> {
     requester: Option<R>,
     /// When it was last sent to another member, if it waits for that response.
     pub(crate) sent_at: Option<Time>,
+    is_parked: bool,
 }
 
 /// The end of a wait of the node itself.
@@ -126,7 +127,8 @@ impl<C: Callers> Waiters<C> {
     ) -> u64 {
         self.last_request += 1;
         self.deadlines.push_back((now + self.timeout, Who::Request(self.last_request)));
-        self.requests.insert(self.last_request, Request { request, requester, sent_at: None });
+        self.requests
+            .insert(self.last_request, Request { request, requester, sent_at: None, is_parked: false });
         self.last_request
     }
 
@@ -190,7 +192,15 @@ impl<C: Callers> Waiters<C> {
                 self.waits_for_leader && is_clients
             }
             Who::Barrier(_) => self.waits_for_leader,
-            Who::Request(number) => self.request(number).map(|request| request.sent_at = None).is_some(),
+            Who::Request(number) => {
+                let Some(request) = self.request(number) else { return false };
+                request.sent_at = None;
+                // Each attempt may get several responses, which must not multiply the retries.
+                if std::mem::replace(&mut request.is_parked, true) {
+                    return true;
+                }
+                true
+            }
         };
         self.parked.extend(waits.then_some(who));
         waits
@@ -202,7 +212,15 @@ impl<C: Callers> Waiters<C> {
 
     /// Takes everything that waits for a retry.
     pub(crate) fn unpark(&mut self) -> Vec<Who> {
-        std::mem::take(&mut self.parked)
+        let parked = std::mem::take(&mut self.parked);
+        for who in &parked {
+            if let Who::Request(number) = who
+                && let Some(request) = self.request(*number)
+            {
+                request.is_parked = false;
+            }
+        }
+        parked
     }
 
     /// The command to propose again; `None` if its client no longer waits.
@@ -360,6 +378,8 @@ mod tests {
         assert_eq!((waiters.unpark(), waiters.first_sent()), (vec![Who::Request(2)], Some(at(2))));
         waiters.note_sent(at(3), 3);
         waiters.park_sent(at(9));
+        // A late refusal adds no second retry.
+        waiters.park(Who::Request(3));
         assert_eq!(waiters.unpark(), [Who::Request(3)]);
     }
 

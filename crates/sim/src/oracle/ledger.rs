@@ -281,6 +281,7 @@ impl Ledger {
     /// # Errors
     /// If another one was delivered at this position.
     pub fn configure(&mut self, node: NodeId, at: Index, members: &Members) -> Result<(), Broken> {
+        self.known.extend(members.all());
         if self.judging == Judging::Sets {
             return Ok(());
         }
@@ -290,7 +291,6 @@ impl Ledger {
             }
             Some(_) => Ok(()),
             None => {
-                self.known.extend(members.all());
                 self.members.insert(at, (node, members.clone()));
                 Ok(())
             }

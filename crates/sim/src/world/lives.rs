@@ -154,6 +154,7 @@ impl<F: Family> World<F> {
             connections: BTreeMap::new(),
             storage: found.storage,
             wake_at: None,
+            spins: 0,
             role,
             term,
             mark_due: false,
