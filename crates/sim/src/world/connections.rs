@@ -112,6 +112,15 @@ impl<F: Family> World<F> {
         (1..=self.nodes.len() as u64).for_each(|other| self.close(id, NodeId(other)));
     }
 
+    /// Closes the connections whose end a partition has hidden, as the next ping would.
+    pub(super) fn close_abandoned(&mut self) {
+        let all = || (1..=self.nodes.len() as u64).map(NodeId);
+        let pairs = all().flat_map(|from| all().map(move |to| (from, to)));
+        for (from, to) in pairs.filter(|(from, to)| !self.wants(*to, *from)).collect::<Vec<_>>() {
+            self.close(from, to);
+        }
+    }
+
     /// A member has started: those who know it find it with their next attempt.
     pub(super) fn let_dial(&mut self, id: NodeId) {
         for other in (1..=self.nodes.len() as u64).map(NodeId) {

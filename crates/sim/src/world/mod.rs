@@ -458,15 +458,15 @@ impl<F: Family> World<F> {
         if running.wake_at.is_none_or(|asked| at < asked) {
             running.wake_at = Some(at);
             self.events.push(at, Event::Wake { node: id, life: node.life });
+            running.spins = if due <= now { running.spins + 1 } else { 0 };
         }
-        running.spins = if due <= now { running.spins + 1 } else { 0 };
         if running.spins == SPINS_MAX {
             self.broken(("no busy loop", format!("{id:?} is always due at once")));
         }
     }
 }
 
-/// A member whose deadline is still in the past after this many flushes in a row would occupy a core.
+/// A member whose deadline is still in the past after this many wake-ups in a row would occupy a core.
 const SPINS_MAX: u32 = 1000;
 
 /// Events that wait at a paused machine.

@@ -96,7 +96,7 @@ pub(crate) struct Running<F: Family> {
     pub(crate) storage: Storage<F::Protocol>,
     /// The scheduled wake-up, if any.
     pub(crate) wake_at: Option<Time>,
-    /// The number of flushes in a row after which it was due at once.
+    /// The number of wake-ups in a row that were due at once.
     pub(crate) spins: u32,
     pub(crate) role: Role,
     pub(crate) term: u64,

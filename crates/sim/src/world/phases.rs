@@ -145,6 +145,7 @@ impl<F: Family> World<F> {
     fn liveness(&mut self, core: &[NodeId]) -> Recovery {
         self.calling = Calling::No;
         self.mend_everything();
+        self.close_abandoned();
         self.network.rates = self.plan.calm;
         let began = self.now;
         self.recorder.note(began, None, || What::Mended {

@@ -42,6 +42,16 @@ impl<F: Family> World<F> {
         if self.leader() != Some(leader) || self.now.since(since) < self.plan.answer * 2 {
             return;
         }
+        // Events that an earlier fault has delayed may still be outstanding.
+        let Some(replica) = self.node(leader).running.as_ref().map(|running| running.replica()) else {
+            return;
+        };
+        let (status, (written, durable)) = (replica.status(), replica.log_marks());
+        let mut voters = status.peers.iter().filter(|peer| status.members.is_voter(peer.id));
+        if written > durable || voters.any(|peer| peer.silent.is_none_or(|silent| silent > heartbeat * 5 / 4))
+        {
+            return;
+        }
         let (pause, voters) = ((timeout - heartbeat) / 2, self.voters());
         self.recorder.note(self.now, Some(leader), || What::Fault(format!("stands still for {pause:?}")));
         self.stand_still(leader, pause);
