@@ -1,8 +1,8 @@
 //! The file `member/identity`: which member of which cluster owns the data directory.
 //!
 //! It is a short text with a checksum, replaced atomically by renaming a synced copy. It contains the ids of cluster
-//! and member, the initial members, and the last known addresses and feature levels, so that a restart needs no `--initial-...` flags and
-//! is not misled by outdated ones.
+//! and member, the initial members, and the last known addresses and feature levels, so that a restart needs no
+//! `--initial-...` flags and is not misled by outdated ones.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -229,7 +229,8 @@ mod tests {
         let addresses =
             ["http://h:1", "http://h:2"].map(|url| Address::parse("peer", url).expect("an address"));
         let peers = BTreeMap::from([(NodeId(9), addresses.to_vec())]);
-        joined.save_peers(&peers).expect("saved");
+        joined.peers.clone_from(&peers);
+        joined.save().expect("saved");
         let again = Membership::find(&settings).expect("known");
         assert!(again.joined && again.was_known && again.member == NodeId(9) && again.cluster == 7);
         assert_eq!(again.addresses(), peers);

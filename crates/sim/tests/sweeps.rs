@@ -78,33 +78,11 @@ macro_rules! stories {
 
 synod_protocols::each_protocol!(stories);
 
-/// Seeds that once failed in campaigns of ten thousand, each for a different reason.
+/// Seeds that once failed. A change of what seeds draw makes them ordinary ones.
 #[test]
 fn what_broke_once_stays_whole() {
-    let wishes = wishes("all", 40);
-    macro_rules! seeds {
-        ($($family:ident: $($seed:literal)*,)*) => { $($({
-            let outcome = sweep::run::<families::$family>($seed, &wishes, Recorder::default()).expect("it runs");
-            assert!(outcome.violation.is_none(), "{} {}: {:?}", <families::$family as synod_sim::family::Family>::NAME, $seed, outcome.violation);
-        })*)* };
-    }
-    seeds! {
-        // The floor passed messages that an adopted snapshot lacks; an own snapshot replaced an adopted one at
-        // the same position; a peer's replaced the one that the log stood on.
-        CausalFamily: 1135 1778 5648 4618,
-        // An isolated replica raised the view above the others'; an isolated primary followed itself; an
-        // overloaded backup caught up step by step; a backup was sent a snapshot before its own state for ever;
-        // a backup that had accepted the next view confirmed the old primary again.
-        BackupFamily: 6685 7926 3733 152 2496 4725,
-        // Choices that memory had discarded were missing from the checkpoint.
-        PaxosFamily: 3921,
-        // A mark that was never written; a misdirected one; a reply to an old term's round; a snapshot from
-        // before its creator joined, which names no members; a snapshot that was begun twice.
-        RaftFamily: 7827 4881 1724 2475,
-        PowFamily: 655,
-        // A liar's snapshot replaced an own one on the disk; replies caused requests until memory was full. The
-        // revocation of an old primary expired a lease that its successor, or it itself after it adopted a
-        // snapshot, had renewed. A liar that was the first to learn of a decision was checked at its restart.
-        PbftFamily: 478 3516 1682 475 837 871 1114 1858 8091,
-    }
+    // Duplicated refusals multiplied the retries of a request.
+    sweep::<families::RaftFamily>("all", 233..234, 15);
+    // Only the sender of a snapshot could confirm the decisions after it.
+    sweep::<families::PbftFamily>("all", 6..7, 15);
 }

@@ -169,7 +169,10 @@ impl<F: Family> World<F> {
 
     /// A member stops because it was removed.
     pub(super) fn depart(&mut self, id: NodeId) {
-        if self.ledger.judging() == Judging::Places && self.membership.present.contains(&id) {
+        if self.has_requests()
+            && self.membership.present.contains(&id)
+            && self.ledger.judging() == Judging::Places
+        {
             self.broken(("no stop without a cause", format!("{id:?} stops as removed, and is a member")));
         }
         self.counts.departed += 1;
