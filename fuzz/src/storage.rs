@@ -18,8 +18,12 @@ pub const SEGMENT: &str = "log-0000000000000001";
 pub const SNAPSHOT: &str = "snapshot-0000000000000003";
 
 /// Small segments, so that a seed is small.
-pub const OPTIONS: LogOptions =
-    LogOptions { segment_bytes_first: 4096, segment_bytes_max: 8192, on_damage: OnDamage::Refuse };
+pub const OPTIONS: LogOptions = LogOptions {
+    segment_bytes_first: 4096,
+    segment_bytes_max: 8192,
+    on_damage: OnDamage::Refuse,
+    synced_before: 0,
+};
 
 /// A folder with a checkpoint upon a snapshot, and records after it.
 #[must_use]
