@@ -158,7 +158,7 @@ fn a_failed_run_opens_before_its_violation() {
         eprintln!("skipped: there is no chromium");
         return;
     }
-    let run = "--protocol pbft --nodes 4 --liars 2 --seed 4 --faults none --seconds 1";
+    let run = "--protocol pbft --nodes 4 --liars 2 --seed 48 --faults none --seconds 1";
     let output = Command::new(SYNOD).arg("simulate").args(run.split(' ')).output().expect("synod runs");
     let said = String::from_utf8_lossy(&output.stderr);
     let command = said.split("synod play ").nth(1).expect("a command for the playground").trim();
@@ -180,7 +180,7 @@ fn a_failed_run_opens_before_its_violation() {
     browser.click("#step", "");
     browser.until("queue.then(() => game.at === game.lines.length)");
     let evidence = browser.eval("$('evidence').textContent");
-    assert!(evidence.as_str().is_some_and(|text| text.contains("n3 applied 3#1")), "{evidence}");
+    assert!(evidence.as_str().is_some_and(|text| text.contains("n2 applied 1#31")), "{evidence}");
     assert_eq!(browser.eval("$('step').disabled && $('run').disabled"), json!(true));
     for _ in 0..2 {
         browser.click("#back", "");

@@ -64,9 +64,9 @@ mod tests {
     /// in their order, and the replicas have logs.
     #[test]
     fn a_film_shows_how_a_run_ends() {
-        let failed = "--protocol pbft --seed 4 --nodes 4 --faults none --seconds 1 --liars 2";
+        let failed = "--protocol pbft --seed 48 --nodes 4 --faults none --seconds 1 --liars 2";
         // Found when the time is over, not at an event.
-        let never = "--seed 4 --nodes 5 --faults delay,partition,misdirect,members --seconds 3 --liars 4";
+        let never = "--seed 524 --nodes 5 --faults delay,partition,misdirect,members --seconds 3 --liars 4";
         let passed = "--seed 1 --nodes 3 --seconds 1";
         for (words, property) in [(failed, Some("agreement")), (never, Some("termination")), (passed, None)] {
             let film = filmed(words);
@@ -85,9 +85,9 @@ mod tests {
     /// Looking at a run does not change it: its last step has the run's trace hash.
     #[test]
     fn a_film_is_the_run_itself() {
-        let words = "--protocol pbft --seed 4 --nodes 4 --faults none --seconds 1 --liars 2";
+        let words = "--protocol pbft --seed 48 --nodes 4 --faults none --seconds 1 --liars 2";
         let (film, wishes) = (filmed(words), args(words).wishes().expect("options of a run"));
-        let outcome = sweep::run::<Simulated<Pbft>>(4, &wishes, Recorder::default()).expect("it runs");
+        let outcome = sweep::run::<Simulated<Pbft>>(48, &wishes, Recorder::default()).expect("it runs");
         let last = film["steps"].as_array().and_then(|steps| steps.last()).expect("a step");
         assert_eq!(last["frame"]["hash"], json!(format!("{:016x}", outcome.hash)));
     }
