@@ -390,8 +390,8 @@ fn bad_commands_are_harmless() {
         assert_eq!((store.revision(), store.applied()), (1, at));
         reply.result
     };
-    assert_eq!(give(Bytes::new()), Err(OpError::Malformed));
-    assert_eq!(give(Bytes::from_static(&[99, 1, 2])), Err(OpError::Malformed));
+    assert_eq!(give(Bytes::new()), Err(OpError::UnknownCommand));
+    assert_eq!(give(Bytes::from_static(&[99, 1, 2])), Err(OpError::UnknownCommand));
     assert_eq!(give(Op::Put(put("", "v")).payload()), Err(OpError::EmptyKey));
     assert_eq!(give(Op::DeleteRange(DeleteRange::default()).payload()), Err(OpError::EmptyKey));
     let twice = Txn { success: vec![TxnOp::Put(put("a", "1")), TxnOp::Put(put("a", "2"))], ..Txn::default() };

@@ -114,7 +114,7 @@ mod tests {
         let members = Members { learners: [NodeId(4)].into(), ..founders };
         roster.set_members(members.clone(), members);
         let stored = |id: u64| {
-            let client_urls = if id % 3 == 0 { Vec::new() } else { vec!["client".to_owned()] };
+            let client_urls = if id.is_multiple_of(3) { Vec::new() } else { vec!["client".to_owned()] };
             (id, MemberAttributes { peer_urls: vec![format!("url {id}")], client_urls, name: String::new() })
         };
         let mut table: BTreeMap<_, _> = (1..=6).map(stored).collect();

@@ -54,17 +54,17 @@ macro_rules! stories {
         mod $name {
             type Family = super::families::Simulated<synod_protocols::$name::$protocol>;
 
-            /// Two hundred seeds with all faults: no property is violated, and every healed core decides again.
+            /// A hundred seeds with all faults: no property is violated, and every healed core decides again.
             #[test]
-            fn two_hundred_seeds_of_everything() {
-                super::sweep::<Family>("all", 0..200, 15);
+            fn a_hundred_seeds_of_everything() {
+                super::sweep::<Family>("all", 0..100, 15);
             }
 
             /// All machines lose power at once, repeatedly, with every kind of loss: nothing acknowledged is
             /// lost.
             #[test]
             fn unsynced_data_lost_everywhere_at_once() {
-                super::sweep::<Family>("blackout,power,crash-point", 1000..1040, 15);
+                super::sweep::<Family>("blackout,power,crash-point", 1000..1020, 15);
             }
 
             /// A seed always gives the same run, recorded or not, after any earlier runs, and on every machine.

@@ -33,7 +33,6 @@ mod tests {
     use synod_core::{Command, CommandId, Frozen, Index, Machine, NodeId, Rng, Wire};
 
     use super::*;
-    use crate::OpError;
     use crate::op::{Alarm, AlarmAction, AlarmKind, Put, PutFlags};
 
     fn any_op(rng: &mut Rng, store: &Store) -> Op {
