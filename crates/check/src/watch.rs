@@ -362,8 +362,7 @@ fn lease_timing(history: &History) -> Verdict {
     let mut leases: BTreeMap<i64, Lease> = BTreeMap::new();
     for (i, operation) in history.operations.iter().enumerate() {
         let Call::Etcd(request) = &operation.call else { continue };
-        let refused =
-            matches!(operation.reply(), Some(AnyReply::Etcd(reply)) if reply.body == ReplyBody::LeaseRefused);
+        let refused = is_refused(operation);
         match **request {
             Request::LeaseGrant { id, ttl } if operation.is_ok() && !refused => {
                 let lease = leases.entry(id).or_default();
@@ -400,10 +399,15 @@ struct Lease {
     revoked: Vec<u32>,
 }
 
+fn is_refused(operation: &Operation) -> bool {
+    matches!(operation.reply(), Some(AnyReply::Etcd(reply)) if reply.body == ReplyBody::LeaseRefused)
+}
+
 fn renewed_after_revoke(history: &History, id: i64, lease: &Lease) -> Option<Evidence> {
     let at = |i: u32| &history.operations[i as usize];
-    let revoked =
-        lease.revoked.iter().copied().filter(|&i| at(i).is_ok()).min_by_key(|&i| at(i).completed)?;
+    // A revocation that did not find the lease may have overtaken a grant that timed out.
+    let succeeded = lease.revoked.iter().copied().filter(|&i| at(i).is_ok() && !is_refused(at(i)));
+    let revoked = succeeded.min_by_key(|&i| at(i).completed)?;
     let renewed = lease.renewed.iter().copied().find(|&i| at(revoked).precedes(at(i)))?;
     // An id may be granted again after it was revoked.
     let grant = |i: u32| matches!(&at(i).call, Call::Etcd(request) if matches!(**request, Request::LeaseGrant { .. }));

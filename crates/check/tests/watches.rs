@@ -165,4 +165,11 @@ fn lease_timing() {
 {"process":0,"start":4,"end":5,"request":{"keep_alive":{"id":7}},"reply":{"revision":1}}
 "#;
     assert_eq!(broken(renewed), ["lease-timing"]);
+    // The grant timed out, and took effect after a revocation that did not find the lease.
+    let overtaken = r#"
+{"process":0,"start":0,"request":{"lease_grant":{"id":7,"ttl":2}}}
+{"process":1,"start":2,"end":3,"request":{"lease_revoke":{"id":7}},"reply":{"error":"lease"}}
+{"process":1,"start":4,"end":5,"request":{"keep_alive":{"id":7}},"reply":{"revision":1}}
+"#;
+    assert_eq!(broken(overtaken), Vec::<&str>::new());
 }

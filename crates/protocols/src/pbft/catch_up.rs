@@ -280,9 +280,14 @@ impl Pbft {
     /// waits until they are durable.
     fn say_again(&mut self, to: NodeId, executed: Index, out: &mut Output<Self>) {
         let view = self.view;
-        let is_primary = self.is_primary();
+        let (is_primary, mut bytes) = (self.is_primary(), 0);
         for (at, slot) in self.slots.range(executed.next()..).take(RESEND_MAX) {
-            if is_primary && let Some(proposal) = slot.accepted_in(view) {
+            // A replica whose disk hangs stands still at every heartbeat, so contents are limited.
+            if is_primary
+                && bytes < FETCH_BYTES
+                && let Some(proposal) = slot.accepted_in(view)
+            {
+                bytes += proposal.bytes();
                 self.say(to, Message::PrePrepare { view, at: *at, proposal: proposal.clone() }, out);
             }
             let [prepare, commit] = slot.said_by(self.id);
