@@ -11,4 +11,5 @@
 pub mod http2;
 pub mod importers;
 pub mod messages;
+pub mod nodes;
 pub mod storage;

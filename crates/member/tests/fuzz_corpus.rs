@@ -5,6 +5,9 @@
 #[path = "../../../fuzz/src/messages.rs"]
 mod messages;
 #[allow(unreachable_pub)]
+#[path = "../../../fuzz/src/nodes.rs"]
+mod nodes;
+#[allow(unreachable_pub)]
 #[path = "../../../fuzz/src/storage.rs"]
 mod storage;
 
@@ -79,6 +82,12 @@ fn json() {
 #[test]
 fn connection() {
     run("connection", fuzzing::connection);
+}
+
+/// Lines that a node of `synod test` prints.
+#[test]
+fn node_lines() {
+    run("node_message", nodes::line);
 }
 
 /// Every fuzz target is run by an ordinary test.
