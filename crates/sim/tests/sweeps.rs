@@ -83,6 +83,8 @@ synod_protocols::each_protocol!(stories);
 fn what_broke_once_stays_whole() {
     // Duplicated refusals multiplied the retries of a request.
     sweep::<families::RaftFamily>("all", 233..234, 15);
+    // The snapshot that a follower needed was outdated again before the leader noticed the need.
+    sweep::<families::MultiPaxosFamily>("all", 1560..1561, 15);
     // Only the sender of a snapshot could confirm the decisions after it.
     sweep::<families::PbftFamily>("all", 6..7, 15);
 }

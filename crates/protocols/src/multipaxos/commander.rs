@@ -234,11 +234,12 @@ impl MultiPaxos {
                     if peer.matched >= base {
                         peer.snapshot = None;
                     }
-                } else if wanted <= base {
+                } else if wanted <= base || std::mem::take(&mut peer.awaits_snapshot) && peer.matched < base {
                     // It needs values that are no longer kept. It gets a snapshot, and accepts new ones
                     // meanwhile.
                     let install = |end: &_| MultiPaxos::installing(ballot, end);
                     self.snapshots.send((id, peer), base, self.now, out, install);
+                    peer.awaits_snapshot = peer.snapshot.is_none();
                 }
                 let (first, end) = peer.missing(wanted.max(base.next()), last);
                 let values = self.slots.values(first, end, self.options.accept_bytes_max);

@@ -66,6 +66,8 @@ pub(crate) struct Progress {
     pub(super) beyond: Ranges,
     /// The next slot to send; `None` while the peer's state is unknown.
     pub(super) next: Option<Index>,
+    /// Whether it needs a snapshot that is still being written. `next` has moved on, so it does not show that.
+    pub(super) awaits_snapshot: bool,
     /// The last slot of each Accept in flight.
     inflight: VecDeque<Index>,
     last_sent: Time,
@@ -96,6 +98,7 @@ impl Progress {
             contact: Contact::new(now),
             beyond: Ranges::default(),
             next: None,
+            awaits_snapshot: false,
             inflight: VecDeque::new(),
             last_sent: now,
             knows: Index::ZERO,
