@@ -27,6 +27,9 @@ const FETCH_BYTES: usize = 1 << 20;
 const FETCHED_MAX: usize = FETCH_MAX as usize;
 /// Digests of decisions that a PBFT replica keeps after it has dropped their contents, for replicas that catch up.
 const DIGESTS_MAX: usize = 1 << 18;
+/// View timeouts for which a PBFT replica that catches up may fall further behind, as over a run of large decisions,
+/// before it asks another peer.
+const SETBACKS_MAX: u32 = 4;
 
 /// The progress of the others, and what this replica lacks.
 #[derive(Debug, Default)]
@@ -49,6 +52,7 @@ pub(super) struct CatchUp {
     dropped_end: Index,
     /// This replica's position at the last heartbeat.
     was_at: Index,
+    asked: Asked,
     /// The request or position whose progress is being timed.
     pub(super) watched: Option<Watched>,
 }
@@ -59,11 +63,26 @@ struct PeerState {
     at: Time,
 }
 
-/// It may lie, so it is asked only for as long as the lag shrinks from one check to the next.
+/// The last request for decisions. Each repetition costs a full reply, which on a slow link delays the next one
+/// further, so the wait adapts as TCP's does (Karn's algorithm).
+#[derive(Debug, Default)]
+struct Asked {
+    at: Time,
+    /// The wait before it is repeated.
+    patience: Duration,
+    /// A reply may then belong to an earlier request, and measures nothing.
+    is_repeated: bool,
+}
+
+/// It may lie, so it is asked only for as long as this replica advances at every check, and its lag shrinks.
 #[derive(Debug)]
 struct Source {
     id: NodeId,
+    /// This replica's position at the last check.
+    head: Index,
+    /// The smallest lag so far, and the number of checks since.
     lag: u64,
+    setbacks: u32,
     check_at: Time,
 }
 
@@ -85,7 +104,8 @@ impl CatchUp {
 
     /// A snapshot from this replica was adopted.
     pub(super) fn continue_with(&mut self, id: NodeId) {
-        self.source = Some(Source { id, lag: u64::MAX, check_at: Time::ZERO });
+        self.source =
+            Some(Source { id, head: Index::ZERO, lag: u64::MAX, setbacks: 0, check_at: Time::ZERO });
     }
 
     /// The peers' state, for operators.
@@ -188,19 +208,41 @@ impl Pbft {
         self.check_source();
         if self.state < head {
             self.fetch(self.state.next(), Content::Snapshot, out);
-        } else if self.lags() && head == self.catch_up.was_at {
-            self.fetch(self.first_unknown(), Content::Proposals, out);
+        } else if !self.lags() {
+            self.catch_up.asked = Asked::default();
+        } else if head == self.catch_up.was_at {
+            self.fetch_again(out);
         }
         self.catch_up.was_at = head;
     }
 
+    fn fetch_again(&mut self, out: &mut Output<Self>) {
+        let Asked { at, patience, .. } = self.catch_up.asked;
+        if self.now.since(at) >= patience {
+            let patience = (patience * 2).clamp(self.options.heartbeat, self.options.view_timeout / 2);
+            self.catch_up.asked = Asked { at: self.now, patience, is_repeated: true };
+            self.fetch(self.first_unknown(), Content::Proposals, out);
+        }
+    }
+
+    /// A reply has arrived: requests the decisions after it.
+    fn fetch_next(&mut self, from: Index, out: &mut Output<Self>) {
+        let Asked { at, mut patience, is_repeated } = self.catch_up.asked;
+        if !is_repeated {
+            patience = (self.now.since(at) * 2).min(self.options.view_timeout / 2);
+        }
+        self.catch_up.asked = Asked { at: self.now, patience, is_repeated: false };
+        self.fetch(from, Content::Proposals, out);
+    }
+
     fn check_source(&mut self) {
-        let lag = self.others_are_at().0.saturating_sub(self.head.point.at.0);
-        if let Some(source) = self.catch_up.source.take_if(|source| source.check_at <= self.now)
-            && (1..source.lag).contains(&lag)
-        {
-            self.catch_up.source =
-                Some(Source { lag, check_at: self.now + self.options.view_timeout, ..source });
+        let Some(source) = self.catch_up.source.take_if(|source| source.check_at <= self.now) else { return };
+        let head = self.head.point.at;
+        let lag = self.others_are_at().0.saturating_sub(head.0);
+        let setbacks = if lag < source.lag { 0 } else { source.setbacks + 1 };
+        if lag > 0 && head > source.head && setbacks <= SETBACKS_MAX {
+            let (lag, check_at) = (lag.min(source.lag), self.now + self.options.view_timeout);
+            self.catch_up.source = Some(Source { head, lag, setbacks, check_at, ..source });
         }
     }
 
@@ -266,7 +308,8 @@ impl Pbft {
         }
         if let Some(new_view) = self.new_view.as_ref().filter(|it| progress.view < it.view) {
             self.say(from, Message::NewView(new_view.clone()), out);
-        } else if progress.view == self.view && stands_still {
+        } else if progress.view == self.view && stands_still && progress.executed >= self.stable.point.at {
+            // Further behind it fetches decisions, and resent proposals would only take the link from those.
             self.say_again(from, progress.executed, out);
         }
     }
@@ -360,7 +403,7 @@ impl Pbft {
         }
         let after = self.first_unknown();
         if after > before && self.others_are_at() >= after {
-            self.fetch(after, Content::Proposals, out);
+            self.fetch_next(after, out);
         }
     }
 
