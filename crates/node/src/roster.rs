@@ -228,7 +228,7 @@ impl Roster {
     fn is_barred(&self, id: NodeId, announced: Level, context: Context) -> bool {
         let is_downgraded =
             announced < self.level_in_use && self.level_of(id).is_some_and(|was| announced < was);
-        // A member that is catching up must listen to whoever leads.
+        // A member that is catching up must listen to any leader.
         let is_sure = (context.has_caught_up || announced < self.level_in_use) && context.leader != Some(id);
         let joins_older = announced < self.level && is_sure && self.is_joining(id);
         (is_downgraded || joins_older) && !Mutant::IgnoresOlderMembers.is_on()
