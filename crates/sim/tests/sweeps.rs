@@ -85,6 +85,8 @@ fn what_broke_once_stays_whole() {
     sweep::<families::RaftFamily>("all", 233..234, 15);
     // The snapshot that a follower needed was outdated again before the leader noticed the need.
     sweep::<families::MultiPaxosFamily>("all", 1560..1561, 15);
+    // The view changed during a slow transfer, and the oracle did not wait for the second one.
+    sweep::<families::BackupFamily>("all", 554..555, 40);
     // Only the sender of a snapshot could confirm the decisions after it.
     sweep::<families::PbftFamily>("all", 6..7, 15);
 }

@@ -351,7 +351,8 @@ impl<F: Family> World<F> {
     /// command, unless the protocol may undo it: then it is counted.
     fn compare_sets(&mut self, core: &[NodeId]) {
         let mut differ = None;
-        for tried in 1..=QUIET_TRIES_MAX {
+        // Half an election timeout each, after three of quiet: as long as any replica may take to catch up.
+        for tried in 1..=(LIVENESS_ELECTIONS_MAX - 3) * 2 {
             // Computed each time: there may have been no primary a moment ago.
             let voters = self.voters();
             let has_primary = self.primary_members().is_some();
