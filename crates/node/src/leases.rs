@@ -5,6 +5,7 @@ use std::time::Duration;
 use synod_core::{Described, Time};
 use synod_kv::op::Op;
 
+use crate::waiters::Reader;
 use crate::{HasStore, Host, MemberReply, Node, Report};
 
 /// Leases revoked at a time, twice a second; further expired ones live a little longer.
@@ -12,6 +13,17 @@ const REVOKES_MAX: usize = 500;
 const REVOKE_EVERY: Duration = Duration::from_millis(500);
 
 impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+    /// Whether this new leader has yet to apply what its predecessor proposed, which may grant or revoke a lease.
+    pub(crate) fn awaits_inheritance(&mut self) -> bool {
+        let Some(end) = self.seen.inherited.filter(|end| self.replica.applied().0 < *end) else {
+            return false;
+        };
+        // Under PBFT the log may end with positions that are never decided. A barrier ends the wait then.
+        self.readers.push(Reader::Inheritance(end));
+        self.is_flush_due = true;
+        true
+    }
+
     pub(crate) fn renew_lease(&mut self, now: Time, lease: i64) -> MemberReply {
         let Some(renewed) = self.with_store(|store| store.lessor().renew(lease, now)) else {
             return MemberReply::NoLease;

@@ -175,6 +175,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
                 Done::Publish(outcome) => self.on_published(now, outcome),
                 Done::GateBarrier(number, outcome) => self.on_gate_barrier(now, number, outcome),
                 Done::RequestBarrier(number) => self.route(now, number),
+                Done::InheritanceBarrier(end) => _ = self.seen.inherited.take_if(|known| *known == end),
             }
         }
         self.settle_handover(now);

@@ -20,9 +20,8 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         let is_about_a_lease = matches!(request, MemberRequest::Renew(_) | MemberRequest::TimeLeft(_));
         let number = self.outside.waiters.add_request(now, request, Some(requester));
         if is_about_a_lease {
-            // A deposed leader could renew a lease that its successor lets expire, and a new one may not have applied
-            // the grant. A leader that answers after this barrier has applied it, and a later one gives the lease its
-            // full time.
+            // A deposed leader could renew a lease that its successor lets expire. Any successor of a leader that answers
+            // after this barrier gives the lease its full time.
             self.readers.push(Reader::Request(number));
         } else {
             self.route(now, number);
@@ -73,6 +72,9 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
 
     fn handle(&mut self, now: Time, origin: Origin, request: MemberRequest) {
         let reply = match request {
+            MemberRequest::Renew(_) | MemberRequest::TimeLeft(_) if self.awaits_inheritance() => {
+                MemberReply::NotLeader
+            }
             MemberRequest::Renew(lease) => self.renew_lease(now, lease),
             MemberRequest::TimeLeft(lease) => self.lease_time(now, lease),
             MemberRequest::Change(change) => return self.queue_change(now, change, origin),

@@ -48,6 +48,8 @@ pub(crate) struct Observations {
     /// The leader's view of its peers, and the end of its log.
     pub(crate) peers: Vec<Peer>,
     pub(crate) last: u64,
+    /// The end of the log when this member became leader, until a barrier has shown that it is applied.
+    pub(crate) inherited: Option<u64>,
     /// When the status may be read again, and whether a flush has come before that.
     next_at: Time,
     is_stale: bool,
@@ -129,6 +131,11 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         let before = std::mem::replace(&mut self.seen.standing, standing);
         (self.seen.peers, self.seen.last) = (status.peers, status.last.0);
         let (leads, timeout) = (self.leads(), self.settings.election_timeout);
+        if !leads {
+            self.seen.inherited = None;
+        } else if !self.with_store(|store| store.lessor().is_leading()) {
+            self.seen.inherited = Some(self.seen.last);
+        }
         self.with_store(|store| match (leads, store.lessor().is_leading()) {
             (true, false) => store.promote_lessor(now, timeout),
             (false, true) => store.lessor().demote(),

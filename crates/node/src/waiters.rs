@@ -28,6 +28,8 @@ pub(crate) enum Reader<W> {
     Handover(W),
     /// The request with this number, which is sent after the barrier.
     Request(u64),
+    /// This member as the leader that inherited the log up to this position.
+    Inheritance(u64),
     /// The command with this number, which not every release knows.
     Gate(u64),
     /// The publication of this member's attributes.
@@ -52,6 +54,7 @@ pub(crate) enum Done {
     Publish(Result<(), Failure>),
     GateBarrier(u64, Result<(), Failure>),
     RequestBarrier(u64),
+    InheritanceBarrier(u64),
 }
 
 /// A wait, by its number.
@@ -148,6 +151,8 @@ impl<C: Callers> Waiters<C> {
                 (Reader::Handover(waiter), _) => callers.released(waiter, Ok(())),
                 (Reader::Gate(number), _) => self.done.push(Done::GateBarrier(number, outcome.clone())),
                 (Reader::Publish, _) => self.done.push(Done::PublishBarrier(outcome.clone())),
+                (Reader::Inheritance(end), Ok(())) => self.done.push(Done::InheritanceBarrier(end)),
+                (Reader::Inheritance(_), Err(_)) => {}
                 // Where barriers are refused permanently (asynchronous replication after a failover), the leader
                 // relies on its clock.
                 (Reader::Request(number), Ok(()) | Err(Failure::Unsupported(_))) => {

@@ -83,6 +83,8 @@ synod_protocols::each_protocol!(stories);
 fn what_broke_once_stays_whole() {
     // Duplicated refusals multiplied the retries of a request.
     sweep::<families::RaftFamily>("all", 233..234, 15);
+    // A new leader renewed a lease whose revocation it had inherited, and not yet applied.
+    sweep::<families::RaftFamily>("all", 3899..3900, 40);
     // The snapshot that a follower needed was outdated again before the leader noticed the need.
     sweep::<families::MultiPaxosFamily>("all", 1560..1561, 15);
     // The view changed during a slow transfer, and the oracle did not wait for the second one.
