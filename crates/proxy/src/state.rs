@@ -438,7 +438,9 @@ impl Proxy {
             }
             state.next_number += 1;
             let number = state.next_number;
-            let open = Open { poll: Poll::default(), done: Some(sender), refused: refused.clone() };
+            let is_timed = matches!(ask(number), Ask::Renew { .. } | Ask::TimeLeft { .. });
+            let poll = if is_timed { Poll::timed() } else { Poll::default() };
+            let open = Open { poll, done: Some(sender), refused: refused.clone() };
             state.polls.insert(number, open);
             (number, Asked { proxy: self, number })
         };

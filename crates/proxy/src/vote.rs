@@ -31,12 +31,21 @@ pub struct Poll {
     /// Members that refused the request, with their reasons.
     pub refused: BTreeMap<Voter, String>,
     decided: Option<Bytes>,
+    /// Whether the answers are read from a clock. Honest members ask at different moments, and may differ.
+    is_timed: bool,
 }
 
 impl Poll {
+    /// A poll about the time that a lease has left: an answer that differs is no lie.
+    #[must_use]
+    pub fn timed() -> Poll {
+        Poll { is_timed: true, ..Poll::default() }
+    }
+
     /// Counts a member's answer; returns the answer if this decides the poll.
     pub fn vote(&mut self, voter: Voter, answer: Bytes, weak: usize, lies: &mut Vec<Lie>) -> Option<Bytes> {
         let about = || "an answer".to_owned();
+        let lies = if self.is_timed { &mut Vec::new() } else { lies };
         if let Some(before) = self.votes.get(&voter) {
             if *before != answer {
                 lies.push(Lie { voter, about: "two different answers to one question".to_owned() });
@@ -210,6 +219,16 @@ mod tests {
 
     fn bytes(text: &'static str) -> Bytes {
         Bytes::from_static(text.as_bytes())
+    }
+
+    /// Members that read a lease's time a moment apart are not called liars.
+    #[test]
+    fn seconds_may_differ() {
+        let (mut poll, mut lies) = (Poll::timed(), Vec::new());
+        assert_eq!(poll.vote(0, "3600".into(), 2, &mut lies), None);
+        assert_eq!(poll.vote(1, "3599".into(), 2, &mut lies), None);
+        assert_eq!(poll.vote(2, "3599".into(), 2, &mut lies), Some("3599".into()));
+        assert_eq!(lies, []);
     }
 
     /// An answer is accepted once f + 1 members gave it; a member counts once, and those that differ are reported,
