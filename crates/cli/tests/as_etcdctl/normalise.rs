@@ -38,8 +38,10 @@ pub(crate) fn text(
 ) -> String {
     // Some commands print lines of text before the message.
     let mut starts = (0..bytes.len()).filter(|at| is_protobuf && (*at == 0 || bytes[at - 1] == b'\n'));
+    // The header's tag is a line feed too, but its length never is: that tells it from an empty line.
+    let is_header = |rest: &[u8]| rest.starts_with(b"\n") && !rest.starts_with(b"\n\n");
     let decoded = starts
-        .find_map(|at| Some((at, protobuf(&bytes[at..], 0).filter(|_| at == 0 || bytes[at] == b'\n')?)));
+        .find_map(|at| Some((at, protobuf(&bytes[at..], 0).filter(|_| at == 0 || is_header(&bytes[at..]))?)));
     let (at, message) = decoded.unwrap_or((bytes.len(), String::new()));
     let text = String::from_utf8_lossy(&bytes[..at]).into_owned() + &message;
     // The log of etcd's client library, and the help that follows a usage error.
