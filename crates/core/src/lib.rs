@@ -34,7 +34,7 @@ pub use machine::{Audience, Frozen, Machine, MemorySnapshot, SnapshotRef, Snapsh
 pub use members::{Change, ChangeError, Members};
 pub use mutants::{kebab, kebab_len};
 pub use output::{Answer, Delivery, Outbound, Output, Patience, Refusal, Special, Stamped};
-pub use protocol::{Config, Input, Peer, Protocol, Recovered, Retention, Role, SnapshotPlaces, Status};
+pub use protocol::{Config, Hint, Input, Peer, Protocol, Recovered, Retention, Role, SnapshotPlaces, Status};
 pub use rng::Rng;
 pub use sequence_set::Taken;
 pub use stamp::{Stamp, Vector};

@@ -97,6 +97,17 @@ pub trait Protocol: Sized {
         self.status().members
     }
 
+    /// Whether this replica relies on a lease when it leads. Its followers must then wait out the lease, whatever the
+    /// [hints](Hint) say.
+    fn uses_leases(&self) -> bool {
+        false
+    }
+
+    /// Whether a failover may lose decided entries.
+    fn may_lose_decisions(&self) -> bool {
+        false
+    }
+
     /// The protocol's state. Agreement never depends on it.
     fn status(&self) -> Status;
 }
@@ -156,8 +167,33 @@ pub enum Input<M> {
     Snapshot(SnapshotRef),
     /// The transfer of a snapshot to this peer failed.
     TransferFailed(NodeId),
+    /// A hint of the failure detector.
+    Hint(Hint),
     /// The deadline has passed.
     Timeout,
+}
+
+/// A hint of the failure detector. Any hint may be false or missing, so safety must never depend on one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hint {
+    /// This peer's process runs, even if its protocol messages are delayed.
+    Alive(NodeId),
+    /// This peer's connection has closed, or it has been silent for too long.
+    Unreachable(NodeId),
+    /// The leader seems to be gone, and has announced that it uses no lease. Holds until it is [alive](Hint::Alive).
+    LeaderLost {
+        /// The leader.
+        leader: NodeId,
+        /// Its term, as in [`Status::term`].
+        term: u64,
+    },
+    /// A quorum has lost the leader of this term, and it is this replica's turn to start an election.
+    Campaign {
+        /// The term, as in [`Status::term`].
+        term: u64,
+    },
+    /// This replica did not run for this long, so the silence of its peers means nothing.
+    Paused(Duration),
 }
 
 /// The configuration of a replica.

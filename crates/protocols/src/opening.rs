@@ -101,6 +101,7 @@ macro_rules! steps {
                 Input::Freezing(at) => self.freezing(at),
                 Input::Snapshot(snapshot) => self.snapshot_saved(snapshot, out),
                 Input::TransferFailed(peer) => self.snapshot_failed(peer),
+                Input::Hint(hint) => self.on_hint(hint, out),
                 Input::Timeout => self.on_timeout(out),
             }
         }

@@ -276,16 +276,19 @@ impl PrimaryBackup {
 
     /// Continues once a majority has answered.
     fn advance(&mut self, out: &mut Output<Self>) {
-        let (all, now) = (self.view.members.voters.len(), self.now);
+        let (voters, now) = (&self.view.members.voters, self.now);
+        let all = voters.len();
         let patience = self.options.heartbeat;
         let takes_over = matches!(self.part, Part::Backup);
         let Some(proposal) = &mut self.proposal else { return };
         match &mut proposal.stage {
             Stage::Preparing { promises, gather_until } if promises.len() >= majority(all) => {
                 let due = *gather_until.get_or_insert(now + patience);
+                let may_answer =
+                    |node: &NodeId| !promises.contains_key(node) && !self.suspicions.is_unreachable(*node);
                 let next = match self.options.forced(promises.values()) {
                     Some(next) => Some(next),
-                    None if takes_over && promises.len() < all && now < due => return,
+                    None if takes_over && now < due && voters.iter().any(may_answer) => return,
                     None if takes_over => {
                         let promises = std::mem::take(promises);
                         self.takeover(&promises).map(Arc::new)

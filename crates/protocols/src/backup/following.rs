@@ -27,6 +27,7 @@ impl PrimaryBackup {
         }
         self.leader = Some(from);
         self.heard = Some(self.now);
+        self.suspicions.follow(from, view.0);
         self.wait_for_primary();
         true
     }

@@ -11,14 +11,14 @@ use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time};
 use super::message::{Body, Message, Position, ViewNumber};
 use super::primary::Backed;
 use super::{Options, Part, PrimaryBackup};
-use crate::flow::{InstallsSnapshots, LeaderBased, Requests, leader_based, request_messages};
+use crate::flow::{InstallsSnapshots, LeaderBased, Requests, TakesHints, leader_based, request_messages};
 
 impl LeaderBased for PrimaryBackup {
     type Term = ViewNumber;
     type Leader = ViewNumber;
     type Peer = Backed;
 
-    leader_based!(Primary, Backup, LeaseByOldClock ForwardTwice);
+    leader_based!(Primary, Backup, LeaseByOldClock HintEndsLease ForwardTwice);
 
     fn term(&self) -> ViewNumber {
         self.view.number
@@ -42,9 +42,12 @@ impl LeaderBased for PrimaryBackup {
         self.log.last().index
     }
 
-    /// After a failover that lost writes, entries of earlier views may still come.
+    /// An entry of a new primary proves that none follows from an earlier one, unless a failover has lost writes. A view
+    /// with the same primary proves nothing, because it still takes proposals for its earlier views.
     fn decision(&self, at: Index) -> Option<(Delivery, Option<ViewNumber>)> {
-        self.log.entry(at).map(|entry| (entry.body.decided(at), None))
+        let entry = self.log.entry(at)?;
+        let is_proof = entry.view >= self.succeeded_in && !self.may_stray() && !self.is_asynchronous();
+        Some((entry.body.decided(at), is_proof.then_some(self.succeeded_in)))
     }
 
     fn may_ever_campaign(&self) -> bool {
@@ -69,6 +72,25 @@ impl LeaderBased for PrimaryBackup {
 
     fn other_timeouts(&mut self, out: &mut Output<Self>) {
         self.proposal_timeout(out);
+    }
+}
+
+impl TakesHints for PrimaryBackup {
+    fn term_number(&self) -> u64 {
+        self.view.number.0
+    }
+
+    fn has_leases(&self) -> bool {
+        self.options.lease_reads || self.is_asynchronous()
+    }
+
+    fn leader_heard_at(&self) -> Option<Time> {
+        self.heard
+    }
+
+    fn is_electing(&self) -> bool {
+        self.proposal.is_some()
+            || self.view.primary.is_some_and(|primary| self.register.rival_of(primary).is_some())
     }
 }
 

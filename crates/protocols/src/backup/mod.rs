@@ -78,7 +78,7 @@ use synod_core::{Index, Lsn, NodeId, Output, Protocol, Rng, Status, Time};
 
 use crate::flow::{
     Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _, Log, Requests as _,
-    Sent, Snapshots, checkpoints_ahead,
+    Sent, Snapshots, Suspicions, TakesHints as _, checkpoints_ahead,
 };
 use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
@@ -107,6 +107,8 @@ pub struct PrimaryBackup {
     /// The newest decided view, and its record.
     view: Arc<View>,
     view_lsn: Lsn,
+    /// The last view in which the primary changed.
+    succeeded_in: ViewNumber,
     /// This replica's promises and accepted value for the next one.
     register: Register,
     /// Its own attempt at it.
@@ -119,6 +121,7 @@ pub struct PrimaryBackup {
     /// The time of the primary's last message, or the start of this incarnation.
     heard: Option<Time>,
     election_due: Time,
+    suspicions: Suspicions,
 
     log: Log<Entry>,
     disk: Disk,
@@ -151,6 +154,14 @@ impl Protocol for PrimaryBackup {
     fn deadline(&self) -> Option<Time> {
         let proposal = self.proposal.as_ref().map(Proposal::deadline);
         [self.next_timeout(), proposal].into_iter().flatten().min()
+    }
+
+    fn uses_leases(&self) -> bool {
+        self.waits_out_leases()
+    }
+
+    fn may_lose_decisions(&self) -> bool {
+        self.is_asynchronous()
     }
 
     fn status(&self) -> Status {

@@ -50,6 +50,8 @@ synod_core::mutants! {
     KeepsLostWrites,
     /// Does not mark a takeover that may have lost decided writes.
     HidesLoss,
+    /// A follower that suspects its leader votes at once, although the leader may still serve reads by its lease.
+    HintEndsLease,
     /// Takes a forwarded batch as often as it comes.
     ForwardTwice,
 }
@@ -112,7 +114,9 @@ impl PrimaryBackup {
     pub(super) fn is_bound(&self, to: NodeId) -> bool {
         let recent = |heard| self.now.since(heard) < self.options.election_timeout;
         // A primary that asks for another view needs no protection by its own lease.
-        let has_primary = self.view.primary != Some(to) && self.heard.is_some_and(recent);
+        let has_primary = self.view.primary != Some(to)
+            && self.heard.is_some_and(recent)
+            && !self.suspicions.has_lost_leader();
         (self.leads() || has_primary) && !self.has(Mutant::PromisesUnderLease)
     }
 

@@ -76,6 +76,8 @@ impl PrimaryBackup {
             leader: None,
             heard: start.is_restart.then_some(now),
             election_due: now,
+            succeeded_in: Default::default(),
+            suspicions: Default::default(),
             disk: Disk::new(found.log.last().index),
             decided,
             delivered: state,

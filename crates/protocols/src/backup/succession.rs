@@ -69,6 +69,7 @@ impl PrimaryBackup {
         let Part::Primary(leading) = &self.part else { return None };
         let members = leading.change.clone().unwrap_or_else(|| self.view.members.clone());
         let stays = |node: NodeId| match leading.peers.get(&node) {
+            _ if self.suspicions.is_unreachable(node) => false,
             Some(peer) if self.view.contains(node) => peer.is_lively(self.now, self.options.backup_timeout),
             Some(peer) => {
                 peer.is_lively(self.now, self.options.backup_timeout) && self.may_join(leading, node)
@@ -122,6 +123,10 @@ impl PrimaryBackup {
 
     /// Enters a view that was just decided, as far as this replica knows.
     pub(super) fn enter(&mut self, view: Arc<View>, out: &mut Output<Self>) {
+        if view.primary != self.view.primary {
+            self.succeeded_in = view.number;
+        }
+        self.suspicions.follow(view.primary.unwrap_or_default(), view.number.0);
         self.view = view;
         self.owes_replicated = false;
         self.strays_at = None;
@@ -162,6 +167,11 @@ impl PrimaryBackup {
         // Gives the new primary time for its first message.
         self.heard = Some(self.now);
         self.wait_for_primary();
+    }
+
+    /// Whether the present view, or one that this replica would propose, is asynchronous.
+    pub(super) fn is_asynchronous(&self) -> bool {
+        self.view.replication == Replication::Async || self.options.replication == Replication::Async
     }
 
     /// Whether this replica may have applied entries that the primary's history lacks.

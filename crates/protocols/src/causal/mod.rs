@@ -170,6 +170,9 @@ impl Causal {
         self.answer_peers(out);
     }
 
+    /// Without a leader there is nobody to replace.
+    fn on_hint(&mut self, _: synod_core::Hint, _: &mut Output<Self>) {}
+
     fn on_message(&mut self, from: NodeId, message: Message, out: &mut Output<Self>) {
         if from == self.id || from == NodeId(0) {
             return;

@@ -12,8 +12,10 @@ use synod_core::{
     Batch, Delivery, Index, Lsn, Members, NodeId, Output, Peer as PeerStatus, Role, Status, Time,
 };
 
+use super::hints::GRACE_ELECTIONS;
+use super::leadership::Presence;
 use super::reads::Reads;
-use super::{Compacting, Leadership, Peer, Proposals, Snapshots};
+use super::{Compacting, Leadership, Peer, Proposals, Snapshots, Suspicions};
 use crate::opening::Life;
 
 /// A replica of a protocol with a leader.
@@ -38,6 +40,8 @@ pub(crate) trait LeaderBased: Compacting {
     /// Whether it is a follower: neither leader nor candidate.
     fn follows(&self) -> bool;
     fn election_due(&self) -> Time;
+    fn set_election_due(&mut self, due: Time);
+    fn suspicions_mut(&mut self) -> &mut Suspicions;
     fn timing(&self) -> Timing;
     /// Whether a record is durable.
     fn holds(&self, lsn: Lsn) -> bool;
@@ -132,9 +136,12 @@ pub(crate) trait LeaderBased: Compacting {
     /// Whether a quorum was heard from within the last election timeout.
     fn quorum_is_near(&self) -> bool {
         let Some(leadership) = self.leadership() else { return false };
-        let heard = |node| leadership.peers.get(&node).map_or(self.now(), |peer| peer.presence.heard);
+        let grace = self.timing().election_timeout * GRACE_ELECTIONS;
+        let last_sign = |Presence { heard, alive, .. }: &Presence| (*alive).clamp(*heard, *heard + grace);
+        let heard = |node| leadership.peers.get(&node).map_or(self.now(), |peer| last_sign(&peer.presence));
         let contact: Option<Time> = quorum::joint_reached(self.configuration(), heard);
-        contact.is_none_or(|contact| self.now().since(contact) < self.timing().election_timeout)
+        self.now() < leadership.excused_until
+            || contact.is_none_or(|contact| self.now().since(contact) < self.timing().election_timeout)
     }
 
     /// Delivers everything decided since the last flush.
@@ -241,6 +248,8 @@ pub(crate) enum Rule {
     LeaseByOldClock,
     /// A lease ends once another replica was asked to lead.
     LeaseSurvivesTransfer,
+    /// A follower waits out its leader's lease, whatever the hints say.
+    HintEndsLease,
     /// Every entry is delivered.
     DeliverySkips,
     /// A forwarded batch is taken once.
@@ -287,6 +296,14 @@ macro_rules! leader_based {
 
         fn election_due(&self) -> Time {
             self.election_due
+        }
+
+        fn set_election_due(&mut self, due: Time) {
+            self.election_due = due;
+        }
+
+        fn suspicions_mut(&mut self) -> &mut $crate::flow::Suspicions {
+            &mut self.suspicions
         }
 
         fn timing(&self) -> $crate::flow::Timing {

@@ -18,6 +18,8 @@ pub(crate) struct Leadership<P> {
     pub(crate) transfer: Option<Transfer>,
     /// Set once another replica was asked to lead: it may win while the lease still runs.
     pub(crate) lease_is_void: bool,
+    /// After a pause of its own, a leader does not step down for lack of a quorum before this time.
+    pub(crate) excused_until: Time,
 }
 
 /// A transfer of leadership in progress.
@@ -39,6 +41,7 @@ impl<P> Leadership<P> {
             round: 0,
             transfer: None,
             lease_is_void: false,
+            excused_until: Time::ZERO,
         }
     }
 }
@@ -69,6 +72,8 @@ pub(crate) struct Contact {
 pub(crate) struct Presence {
     /// The time of its last message; initially the beginning of the term.
     pub(crate) heard: Time,
+    /// The time of the last hint that it is alive.
+    pub(crate) alive: Time,
     /// Whether it has sent any message in this term.
     pub(crate) is_awake: bool,
     /// The latest round of reads that it confirmed.
@@ -83,7 +88,7 @@ impl Contact {
         Contact {
             matched: Index::ZERO,
             told: Index::ZERO,
-            presence: Presence { heard: now, is_awake: false, round: 0, confirmed: None },
+            presence: Presence { heard: now, alive: now, is_awake: false, round: 0, confirmed: None },
             forwarded: (0, 0),
             snapshot: None,
         }

@@ -28,6 +28,8 @@ struct Proposed<T> {
     sent: Time,
     /// Whether it may have been decided without being seen here, or may still be decided by another leader.
     is_unsettled: bool,
+    /// Whether an installed snapshot may contain it.
+    may_be_covered: bool,
 }
 
 impl<T> Default for Proposals<T> {
@@ -39,13 +41,27 @@ impl<T> Default for Proposals<T> {
 impl<T: Copy + Ord> Proposals<T> {
     /// This replica, as leader of `term`, has appended a batch.
     pub(crate) fn appended(&mut self, term: T, batch: Batch, now: Time) {
-        self.waiting.push_back(Proposed { term, forwarded: None, batch, sent: now, is_unsettled: false });
+        self.waiting.push_back(Proposed {
+            term,
+            forwarded: None,
+            batch,
+            sent: now,
+            is_unsettled: false,
+            may_be_covered: false,
+        });
     }
 
     /// A batch was forwarded to the leader of `term`.
     pub(crate) fn forwarded(&mut self, term: T, number: u64, batch: Batch, now: Time) {
         let forwarded = Some(number);
-        self.waiting.push_back(Proposed { term, forwarded, batch, sent: now, is_unsettled: false });
+        self.waiting.push_back(Proposed {
+            term,
+            forwarded,
+            batch,
+            sent: now,
+            is_unsettled: false,
+            may_be_covered: false,
+        });
     }
 
     /// Removes a batch that was refused.
@@ -56,7 +72,10 @@ impl<T: Copy + Ord> Proposals<T> {
     /// An entry of `term` is delivered, and none of an earlier one follows.
     pub(crate) fn outlived<P: Protocol>(&mut self, term: T, out: &mut Output<P>) {
         while let Some(void) = self.waiting.pop_front_if(|proposed| proposed.term < term) {
-            void.end(out);
+            match void.may_be_covered {
+                true => out.lose_sight_of(void.batch),
+                false => out.refuse(void.batch, Refusal::LeaderChanged),
+            }
         }
     }
 
@@ -81,7 +100,9 @@ impl<T: Copy + Ord> Proposals<T> {
         while let Some(lost) = self.waiting.pop_front_if(|proposed| proposed.term < term) {
             out.lose_sight_of(lost.batch);
         }
-        self.waiting.iter_mut().for_each(|proposed| proposed.is_unsettled |= proposed.term == term);
+        for proposed in self.waiting.iter_mut().filter(|proposed| proposed.term == term) {
+            (proposed.is_unsettled, proposed.may_be_covered) = (true, true);
+        }
     }
 
     /// A leader was elected in `term`; it may or may not have the proposals for earlier ones.
@@ -90,6 +111,11 @@ impl<T: Copy + Ord> Proposals<T> {
         for proposed in settled.take_while(|proposed| proposed.term < term) {
             (proposed.is_unsettled, proposed.sent) = (true, now);
         }
+    }
+
+    /// Whether a proposal for a term before `term` is pending.
+    pub(crate) fn has_older(&self, term: T) -> bool {
+        self.waiting.front().is_some_and(|proposed| proposed.term < term)
     }
 
     /// Gives up unsettled proposals that have not been delivered for `patience`.

@@ -86,6 +86,7 @@ impl MultiPaxos {
         self.part = Part::Follower;
         self.leader = Some(leader);
         self.heard_leader = Some(self.now);
+        self.suspicions.follow(leader, ballot.round);
         self.wait_for_leader();
         true
     }

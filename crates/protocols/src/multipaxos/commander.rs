@@ -8,7 +8,7 @@
 //! Values found in phase 1 come first, with a no-op in each gap (Made Simple, section 3: a gap is filled with a
 //! command that leaves the state unchanged). New values follow.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use synod_core::quorum::{self, Outcome};
 use synod_core::{Batch, Index, Members, NodeId, Output, Time, batch_bytes};
@@ -38,6 +38,8 @@ pub(super) struct Leading {
     pub(super) unprepared: Option<Time>,
     /// The initial configuration, for a mutant.
     pub(super) began_with: Option<Members>,
+    /// Followers that wait for the end of earlier ballots (see `seal`).
+    pub(super) await_seal: BTreeSet<NodeId>,
 }
 
 extends!(Leading, leadership: Leadership<Progress>);
@@ -61,6 +63,7 @@ impl Leading {
             handing: None,
             unprepared: None,
             began_with: None,
+            await_seal: BTreeSet::new(),
         }
     }
 

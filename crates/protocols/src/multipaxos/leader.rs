@@ -15,7 +15,7 @@ use super::message::{Ballot, Message, Value};
 use super::progress::Progress;
 use super::{MultiPaxos, Options, Part};
 use crate::flow::{
-    Compacting as _, InstallsSnapshots, LeaderBased, Requests, TransfersLeadership, leader_based,
+    Compacting as _, InstallsSnapshots, LeaderBased, Requests, TakesHints, TransfersLeadership, leader_based,
     request_messages,
 };
 
@@ -24,7 +24,7 @@ impl LeaderBased for MultiPaxos {
     type Leader = NodeId;
     type Peer = Progress;
 
-    leader_based!(Leader, Follower, LeaseByOldClock LeaseSurvivesTransfer DeliverySkips ForwardTwice);
+    leader_based!(Leader, Follower, LeaseByOldClock LeaseSurvivesTransfer DeliverySkips HintEndsLease ForwardTwice);
 
     fn term(&self) -> Ballot {
         self.promised
@@ -87,6 +87,24 @@ impl LeaderBased for MultiPaxos {
         if let Part::Leader(leading) = &mut self.part {
             leading.queue(Value::Batch(batch));
         }
+    }
+}
+
+impl TakesHints for MultiPaxos {
+    fn term_number(&self) -> u64 {
+        self.promised.round
+    }
+
+    fn has_leases(&self) -> bool {
+        self.options.lease_reads
+    }
+
+    fn leader_heard_at(&self) -> Option<Time> {
+        self.heard_leader
+    }
+
+    fn is_electing(&self) -> bool {
+        matches!(self.part, Part::Scout(_))
     }
 }
 

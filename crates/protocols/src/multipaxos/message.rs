@@ -177,6 +177,18 @@ messages! {
             /// The leader's ballot.
             ballot: Ballot,
         },
+        /// A follower has proposals for earlier ballots, and asks the leader to settle them.
+        17 Seal {
+            /// The leader's ballot.
+            ballot: Ballot,
+        },
+        /// The reply: no value that was first proposed in an earlier ballot can be decided after this slot.
+        18 Sealed {
+            /// The leader's ballot.
+            ballot: Ballot,
+            /// The last slot that such a value may have.
+            through: Index,
+        },
     }
     requests { 13, 14, 15 } of ballot: Ballot
 }
@@ -211,6 +223,7 @@ impl Message {
             | Message::Heartbeat { ballot, .. }
             | Message::Decided { ballot, .. }
             | Message::Install { ballot, .. }
+            | Message::Sealed { ballot, .. }
             | Message::Invite { ballot } => Some(*ballot),
             _ => None,
         }
@@ -225,6 +238,8 @@ impl Message {
                 ballot(b) && index(from)
             }
             Message::Probed { ballot: b, promised, .. } => ballot(b) && ballot(promised),
+            Message::Seal { ballot: b } => ballot(b),
+            Message::Sealed { ballot: b, through } => ballot(b) && index(through),
             Message::Promise { ballot: b, from, upto, accepted, decided } => {
                 let fits = |it: &Pvalue| it.at >= *from && it.at <= *upto && ballot(&it.ballot);
                 let ascend = accepted.windows(2).all(|pair| pair[0].at < pair[1].at);

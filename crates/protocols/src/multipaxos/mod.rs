@@ -21,6 +21,7 @@
 //! | `learner` | delivery in slot order | PMMC 2.1 |
 //! | `membership` | configurations as decided values | PMMC 2.1 and 4.4; Made Live 5.1 |
 //! | `leader`, `crate::flow` | linearizable reads, proposals, transfer of leadership | PMMC 4.5; Made Live 5.2 |
+//! | `seal` | the outcome of proposals for an earlier leader | |
 //! | `compaction`, `recovery` | snapshots; restart | PMMC 4.2 to 4.4; Made Live 5.4 |
 //! | `mutants` | the rules that tests leave out one at a time | |
 //!
@@ -36,8 +37,8 @@
 //!   the new one. So no slot's configuration is ever unknown, and a change costs one round trip instead of
 //!   alpha no-ops. `membership` explains why this is safe.
 //! - *Lagging replicas vote.* A replica that waits for a snapshot accepts new values meanwhile.
-//! - *Proposals* of a follower are forwarded to its leader once; duplicates are dropped, and after a loss the
-//!   client times out. Without a known leader they are refused at once.
+//! - *Proposals* of a follower are forwarded to its leader; duplicates are dropped. Those that a failover has lost
+//!   are refused (see `seal`), and may be proposed again. Without a known leader they are refused at once.
 //! - *Requests* (Prepare, Accept) are accepted from any sender that owns their ballot, because a lagging
 //!   replica may not know its present members; *replies* count only from the replicas that were asked.
 //!
@@ -57,6 +58,7 @@ mod options;
 mod progress;
 mod recovery;
 mod scout;
+mod seal;
 mod slots;
 mod wire;
 
@@ -66,7 +68,7 @@ use synod_core::{Index, Lsn, NodeId, Output, Protocol, Rng, Status, Time};
 
 use crate::flow::{
     Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _, Requests as _,
-    Snapshots, TransfersLeadership as _, checkpoints_ahead,
+    Snapshots, Suspicions, TakesHints as _, TransfersLeadership as _, checkpoints_ahead,
 };
 use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
@@ -104,6 +106,8 @@ pub struct MultiPaxos {
     /// The time of the last message from a leader, in any ballot.
     heard_leader: Option<Time>,
     election_due: Time,
+    suspicions: Suspicions,
+    seal: seal::Seal,
 
     slots: Slots,
     disk: Disk,
@@ -145,6 +149,10 @@ impl Protocol for MultiPaxos {
         self.next_timeout()
     }
 
+    fn uses_leases(&self) -> bool {
+        self.waits_out_leases()
+    }
+
     fn status(&self) -> Status {
         let (role, ballot) = self.standing();
         self.status_as(role, ballot.round)
@@ -158,6 +166,8 @@ impl MultiPaxos {
         self.trim_memory();
         if matches!(self.part, Part::Leader(_)) {
             self.decide_what_a_quorum_accepted(out);
+            self.answer_seals(out);
+            self.settle_old_proposals(out);
             self.propose_what_waits(out);
             self.settle_change();
             self.fence_reads(out);
@@ -172,6 +182,7 @@ impl MultiPaxos {
             self.clients.proposals.succeeded(self.promised, self.now);
         }
         self.deliver(out);
+        self.settle_old_proposals(out);
         self.record_decided(out);
         self.disk.wrote(out.written(), self.prefix, self.now);
     }
@@ -215,6 +226,8 @@ impl MultiPaxos {
             }
             Message::RequestIndex { life, number } => self.on_request_index(from, life, number),
             Message::ReadIndex { life, number, index } => self.on_read_index(life, number, index, out),
+            Message::Seal { ballot } => self.on_seal(from, ballot),
+            Message::Sealed { ballot, through } => self.on_sealed(ballot, through),
             Message::Invite { ballot } => {
                 if self.is_invited_by(from, ballot) {
                     self.scout(Purpose::Transfer, out);

@@ -64,6 +64,8 @@ synod_core::mutants! {
     SilentToOldBallots,
     /// Deliveries skip a slot when many are due (etcd-raft 8ecce32).
     DeliverySkips,
+    /// A follower that suspects its leader votes at once, although the leader may still serve reads by its lease.
+    HintEndsLease,
     /// Takes a forwarded batch as often as it comes.
     ForwardTwice,
 }
@@ -108,7 +110,8 @@ impl MultiPaxos {
     /// Acceptors that hear from their leader promise nothing to others, because it may count on a lease.
     pub(super) fn is_loyal(&self) -> bool {
         let lately = |heard: Time| self.now.since(heard) < self.options.election_timeout;
-        let has_leader = self.leads() || self.heard_leader.is_some_and(lately);
+        let has_leader =
+            self.leads() || self.heard_leader.is_some_and(lately) && !self.suspicions.has_lost_leader();
         has_leader && !self.has(Mutant::PromisesDespiteLease)
     }
 }

@@ -13,6 +13,9 @@ leader_options! {
         /// The number of undecided slots: further values wait at the leader without a slot. The papers'
         /// *alpha*, though no configuration depends on it here. At least 1.
         window_max: u64 = 4096,
+        /// After a failover, fill the old leader's window with no-ops if a proposal for it is still pending. That
+        /// proves the proposal lost; otherwise its outcome is unknown.
+        seals: bool = false,
     }
 }
 

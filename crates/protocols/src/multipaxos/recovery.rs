@@ -99,6 +99,8 @@ impl MultiPaxos {
             // A lease may depend on replies of this replica before its restart, independent of its own options.
             heard_leader: start.is_restart.then_some(now),
             election_due: now,
+            seal: Default::default(),
+            suspicions: Default::default(),
             disk: Disk::new(decided),
             slots,
             decided,

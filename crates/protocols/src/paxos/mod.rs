@@ -160,6 +160,9 @@ impl Paxos {
         }
     }
 
+    /// Without a leader there is nobody to replace.
+    fn on_hint(&mut self, _: synod_core::Hint, _: &mut Output<Self>) {}
+
     fn on_message(&mut self, from: NodeId, message: Message, out: &mut Output<Self>) {
         if from == self.id || from == NodeId(0) || message.largest() > NUMBER_MAX {
             return;

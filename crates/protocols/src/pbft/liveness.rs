@@ -8,7 +8,7 @@
 //! progress. But no longer: of those f + 1, f may lie, and the one correct replica alone cannot prove what it
 //! has executed.
 
-use synod_core::Output;
+use synod_core::{Hint, Output};
 
 use super::{Pbft, Phase};
 
@@ -54,6 +54,22 @@ impl Pbft {
             } else {
                 self.view_due = Some(self.now + self.patience);
             }
+        }
+    }
+
+    /// A campaign needs this replica's own suspicion and that of a quorum, so liars can neither start a view change nor
+    /// draw a single replica out of its view. Hints that the primary is alive are ignored: it may lie.
+    pub(super) fn on_hint(&mut self, hint: Hint, out: &mut Output<Self>) {
+        match hint {
+            Hint::Campaign { term }
+                if term == self.view.0 && self.phase == Phase::Active && !self.is_primary() =>
+            {
+                self.leave_for(self.view.next(), out);
+            }
+            Hint::Paused(duration) => {
+                self.view_due = self.view_due.map(|due| due + duration.min(self.patience))
+            }
+            _ => {}
         }
     }
 

@@ -187,7 +187,8 @@ impl Protocol for Pbft {
             Input::Freezing(at) => self.snapshots.freezing(at),
             Input::Snapshot(snapshot) => self.snapshot_saved(&snapshot, out),
             Input::TransferFailed(_) => {}
-            Input::Timeout => self.on_timeout(out),
+            Input::Hint(hint) => self.on_hint(hint, out),
+Input::Timeout => self.on_timeout(out),
         }
     }
 

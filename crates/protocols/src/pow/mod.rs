@@ -143,7 +143,7 @@ impl Protocol for Pow {
                 self.meet(now, from);
                 self.on_installed(now, from, *root, snapshot, out);
             }
-            Input::Installed { .. } | Input::TransferFailed(_) => {}
+            Input::Installed { .. } | Input::TransferFailed(_) | Input::Hint(_) => {}
             Input::Propose(batch) => self.on_propose(batch, out),
             Input::Read(read) => out.refuse_read(read, Refusal::Unsupported(NO_FENCE)),
             Input::Reconfigure(_) => out.decline(Refusal::Unsupported(NO_MEMBERS)),

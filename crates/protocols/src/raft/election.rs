@@ -14,7 +14,7 @@ use synod_core::quorum::{self, Outcome};
 use synod_core::{NodeId, Output};
 
 use super::message::{Body, NUMBER_MAX, Position, Purpose, Term};
-use super::{Leading, Message, Part, Raft, Record};
+use super::{Leading, Message, Mutant, Part, Raft, Record};
 use crate::flow::{Compacting as _, LeaderBased as _, Progress};
 
 /// The votes for a candidate, including its own once that counts.
@@ -96,6 +96,11 @@ impl Raft {
         self.send_vote(from, Message::Vote { term, purpose, granted: true }, out);
     }
 
+    /// The election restriction: a voter's log must not be more up-to-date than the candidate's, which ends at `last` (5.4.1).
+    fn is_up_to_date(&self, last: Position) -> bool {
+        last.is_up_to_date_with(self.log.last()) || self.has(Mutant::VoteIgnoresLog)
+    }
+
     fn refuse_vote(&self, from: NodeId, purpose: Purpose, out: &mut Output<Self>) {
         // A refusal promises nothing.
         out.send_early(from, Message::Vote { term: self.term, purpose, granted: false });
@@ -134,6 +139,10 @@ impl Raft {
     fn count_votes(&mut self, out: &mut Output<Self>) {
         let (Part::PreCandidate(tally) | Part::Candidate(tally)) = &self.part else { return };
         let outcome = quorum::joint_vote(self.members(), |node| tally.get(&node).copied());
+        if matches!(self.part, Part::Candidate(_)) && self.is_split_after_hint(tally) {
+            let heartbeat = self.options.heartbeat;
+            self.election_due = self.election_due.min(self.now + self.rng.span(heartbeat / 10, heartbeat));
+        }
         match (outcome, &self.part) {
             (Outcome::Pending, _) => {}
             // Until the next timeout: the others' elections may come first.
@@ -141,6 +150,12 @@ impl Raft {
             (Outcome::Won, Part::PreCandidate(_)) => self.campaign(Purpose::Election, out),
             (Outcome::Won, _) => self.become_leader(out),
         }
+    }
+
+    /// Whether an election that a hint has started cannot be won with the reachable voters. It is then repeated soon.
+    fn is_split_after_hint(&self, tally: &Tally) -> bool {
+        let vote = |node| tally.get(&node).copied().or(self.suspicions.is_unreachable(node).then_some(false));
+        self.suspicions.has_lost_leader() && quorum::joint_vote(self.members(), vote) == Outcome::Lost
     }
 
     fn become_leader(&mut self, out: &mut Output<Self>) {
@@ -195,6 +210,7 @@ impl Raft {
         self.part = Part::Follower;
         self.leader = Some(leader);
         self.heard_leader = Some(self.now);
+        self.suspicions.follow(leader, term.0);
         self.wait_for_leader();
         true
     }
@@ -232,9 +248,10 @@ impl Raft {
     fn has_live_leader(&self) -> bool {
         self.options.check_quorum
             && (matches!(self.part, Part::Leader(_))
-                || self
-                    .heard_leader
-                    .is_some_and(|heard| self.now.since(heard) < self.options.election_timeout))
+                || !self.suspicions.has_lost_leader()
+                    && self
+                        .heard_leader
+                        .is_some_and(|heard| self.now.since(heard) < self.options.election_timeout))
     }
 
     /// Whether a quorum was heard from lately. The second voter may still be starting when the cluster learns of

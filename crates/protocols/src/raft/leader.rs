@@ -11,8 +11,8 @@ use super::compaction::Covered;
 use super::message::Body;
 use super::{Message, Options, Part, Raft, Term};
 use crate::flow::{
-    Compacting as _, InstallsSnapshots, LeaderBased, Progress, Requests, TransfersLeadership, leader_based,
-    request_messages,
+    Compacting as _, InstallsSnapshots, LeaderBased, Progress, Requests, TakesHints, TransfersLeadership,
+    leader_based, request_messages,
 };
 
 impl LeaderBased for Raft {
@@ -20,7 +20,7 @@ impl LeaderBased for Raft {
     type Leader = NodeId;
     type Peer = Progress;
 
-    leader_based!(Leader, Follower, LeaseByOldClock LeaseSurvivesTransfer DeliverySkips ForwardTwice);
+    leader_based!(Leader, Follower, LeaseByOldClock LeaseSurvivesTransfer DeliverySkips HintEndsLease ForwardTwice);
 
     fn term(&self) -> Term {
         self.term
@@ -65,6 +65,24 @@ impl LeaderBased for Raft {
 
     fn order(&mut self, batch: Batch, out: &mut Output<Self>) {
         self.append_own(Body::Batch(batch), out);
+    }
+}
+
+impl TakesHints for Raft {
+    fn term_number(&self) -> u64 {
+        self.term.0
+    }
+
+    fn has_leases(&self) -> bool {
+        self.options.lease_reads
+    }
+
+    fn leader_heard_at(&self) -> Option<Time> {
+        self.heard_leader
+    }
+
+    fn is_electing(&self) -> bool {
+        matches!(self.part, Part::Candidate(_))
     }
 }
 

@@ -12,6 +12,7 @@
 //! |---|---|---|
 //! | `message`, `wire` | the messages and the records, and their encoding | figure 2 |
 //! | `election` | terms, votes, pre-vote, check-quorum | 5.2, 5.4.1; thesis 4.2.3, 6.2, 9.6 |
+//! | `crate::flow::hints` | early elections when the leader is suspected | |
 //! | `replication`, `crate::flow` | appends, commitment, repair of logs | 5.3, 5.4.2; thesis 10.2.1 |
 //! | `log`, `crate::flow` | the in-memory log, and its durability | 5.3 |
 //! | `leader`, `crate::flow` | linearizable reads, proposals, leadership transfer | 8; thesis 6.4, 3.10 |
@@ -56,7 +57,8 @@ use synod_core::{Index, Lsn, Members, NodeId, Output, Protocol, Rng, Status, Tim
 
 use crate::flow::{
     Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _, Leadership,
-    Progress, Requests as _, Sent, Snapshots, TransfersLeadership as _, checkpoints_ahead,
+    Progress, Requests as _, Sent, Snapshots, Suspicions, TakesHints as _, TransfersLeadership as _,
+    checkpoints_ahead,
 };
 use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
@@ -92,6 +94,7 @@ pub struct Raft {
     /// The time of the last message from a leader, in any term.
     heard_leader: Option<Time>,
     election_due: Time,
+    suspicions: Suspicions,
     /// Until then elections start at short intervals: see [`Options::eager_start`].
     eager_until: Time,
 
@@ -139,6 +142,10 @@ impl Protocol for Raft {
 
     fn members_in_force(&self) -> Members {
         self.members_at(self.commit).clone()
+    }
+
+    fn uses_leases(&self) -> bool {
+        self.waits_out_leases()
     }
 
     fn status(&self) -> Status {

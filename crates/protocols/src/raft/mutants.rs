@@ -1,13 +1,14 @@
 //! The rules of Raft that tests leave out, one at a time, to see whether tests and simulations notice.
 //!
-//! Each mutant is a mistake that a real system shipped, or nearly did. Each rule that has one is a function here;
-//! without the cargo feature `mutants` its exception is constantly false and costs nothing.
+//! Each mutant is a mistake that a real system shipped, or nearly did. Each rule that has one is a small function: the
+//! election restriction in `election`, the commit rule in `replication`, the others here. Without the cargo feature
+//! `mutants` its exception is constantly false and costs nothing.
 
 use std::sync::Arc;
 
 use synod_core::{Index, Members, NodeId, Output, Time};
 
-use super::message::{Message, Position, Term};
+use super::message::{Message, Term};
 use super::{Leading, Part, Raft};
 use crate::flow::{Flow, LeaderBased as _, Progress, Requests as _};
 use crate::options::{acknowledges, has_mutants, promises};
@@ -51,6 +52,8 @@ synod_core::mutants! {
     DeliverySkips,
     /// An index counts as durable because an earlier entry at it was (the ABA trap).
     CountsOldWrites,
+    /// A follower that suspects its leader votes at once, although the leader may still serve reads by its lease.
+    HintEndsLease,
     /// Takes a forwarded batch as often as it comes.
     ForwardTwice,
 }
@@ -61,11 +64,6 @@ acknowledges!(Raft);
 
 /// Rules of elections.
 impl Raft {
-    /// A voter's log must not be more up-to-date than the candidate's, which ends at `last` (5.4.1).
-    pub(super) fn is_up_to_date(&self, last: Position) -> bool {
-        last.is_up_to_date_with(self.log.last()) || self.has(Mutant::VoteIgnoresLog)
-    }
-
     /// A vote waits for the disk: lost in a crash, it could be given twice.
     pub(super) fn send_vote(&self, to: NodeId, vote: Message, out: &mut Output<Self>) {
         self.send_durably(to, vote, Mutant::VoteBeforeDisk, out);
@@ -91,12 +89,6 @@ impl Raft {
     pub(super) fn leader_awaits_disk(&self, leading: &Leading) -> bool {
         let completes = || self.reached(self.log.last().index).is_some_and(|reached| reached > self.commit);
         !self.has(Mutant::ForgetsItsDisk) && (leading.transfer.is_some() || completes())
-    }
-
-    /// An entry of an earlier term may be on a majority and still be overwritten (figure 8): it is committed
-    /// together with one of this term (5.4.2).
-    pub(super) fn may_commit(&self, leading: &Leading, reached: Index) -> bool {
-        reached >= leading.begins_at || self.has(Mutant::CommitOldTerm)
     }
 
     /// A follower commits as far as its log is known to match the leader's.

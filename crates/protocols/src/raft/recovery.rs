@@ -102,6 +102,7 @@ impl Raft {
             // A lease may depend on what this replica promised before its restart.
             heard_leader: (start.is_restart && config.options.lease_reads).then_some(now),
             election_due: now,
+            suspicions: Default::default(),
             eager_until: now,
             disk: Disk::new(found.log.last().index),
             commit,

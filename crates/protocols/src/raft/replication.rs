@@ -13,7 +13,7 @@ use synod_core::quorum;
 use synod_core::{Index, NodeId, Output, Time};
 
 use super::message::{Body, Entry, Position, Term};
-use super::{Message, Part, Raft, Record};
+use super::{Leading, Message, Mutant, Part, Raft, Record};
 use crate::flow::{
     Compacting as _, Flow, Heartbeat, InstallsSnapshots, LeaderBased as _, Requests as _, Sent,
     TransfersLeadership as _,
@@ -70,6 +70,12 @@ impl Raft {
             assert!(reached <= self.log.last().index, "nobody holds more than the leader");
             self.commit = reached;
         }
+    }
+
+    /// The commit rule. An entry of an earlier term may be on a majority and still be overwritten (figure 8): it is committed
+    /// together with one of this term (5.4.2).
+    fn may_commit(&self, leading: &Leading, reached: Index) -> bool {
+        reached >= leading.begins_at || self.has(Mutant::CommitOldTerm)
     }
 
     /// The index that a quorum has reached, if the leader itself has reached `own`.

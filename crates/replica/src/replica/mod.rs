@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use synod_core::{
-    Answer, Audience, Awaiting, Batch, Change, Command, Config, Delivery, Index, Input, Lsn, Machine, NodeId,
-    Output, Patience, Protocol, ReadId, Recovered, Refusal, Role, SnapshotRef, Special, Status, Time,
+    Answer, Audience, Awaiting, Batch, Change, Command, Config, Delivery, Hint, Index, Input, Lsn, Machine,
+    NodeId, Output, Patience, Protocol, ReadId, Recovered, Refusal, Role, SnapshotRef, Special, Status, Time,
     batch_bytes, empty_batch,
 };
 
@@ -205,6 +205,11 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// Transfers leadership to `to`. [`World::declined`] reports a transfer that was refused.
     pub fn transfer_leadership(&mut self, now: Time, to: NodeId) {
         self.step(now, Input::Transfer(to));
+    }
+
+    /// Passes a hint of the failure detector to the protocol.
+    pub fn hint(&mut self, now: Time, hint: Hint) {
+        self.step(now, Input::Hint(hint));
     }
 
     /// Tells the protocol that its deadline has passed. Harmless if early.
