@@ -4,7 +4,7 @@
 //! value or an error, and what was decoded can be used. The targets in `fuzz_targets/` add nothing but libFuzzer.
 //! JSON bodies and HTTP/2 connections are tried by `synod_front::fuzzing`, beside what they try.
 //! `importers` knows the checker alone, so that the checker's ordinary tests include the same file
-//! (`crates/check/tests/fuzz_corpus.rs`) and run the corpus where there is no libFuzzer.
+//! (`lab/check/tests/fuzz_corpus.rs`) and run the corpus where there is no libFuzzer.
 //!
 //! `just fuzz TARGET SECONDS` runs one; `cargo run --example seeds` writes the binary part of the corpus anew.
 

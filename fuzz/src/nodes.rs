@@ -2,7 +2,7 @@
 
 // The module is private to its crate, and needs only serde.
 #[allow(dead_code)]
-#[path = "../../crates/harness/src/nodes/message.rs"]
+#[path = "../../lab/harness/src/nodes/message.rs"]
 mod message;
 
 use serde::de::IgnoredAny;

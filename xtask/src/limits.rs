@@ -29,7 +29,7 @@ const TOOLS: &[(&str, &[&str])] = &[
 ];
 
 /// Of the protocols the options matter alone: what else is bounded there, only their messages meet.
-const OPTIONS_ALONE: &str = "crates/protocols/";
+const OPTIONS_ALONE: &str = "consensus/protocols/";
 
 /// The tables, in the page's order, by what their limits have in their place or name. The last one that fits takes a limit: the
 /// special ones stand behind the general ones, and the first takes what is left.
@@ -270,7 +270,7 @@ mod tests {
             #[cfg(test)]
             mod tests { const TESTED_MAX: usize = 1; }
         ";
-        let sources = folder.path().join("crates/wal/src");
+        let sources = folder.path().join("consensus/wal/src");
         fs::create_dir_all(&sources).unwrap();
         fs::write(sources.join("log.rs"), source).unwrap();
         let found = limits(folder.path()).unwrap();

@@ -28,7 +28,7 @@ const FLOORS: &[(&str, u8)] = &[
 ];
 
 /// One file for each protocol next to the command that runs them, included by the simulator's tests as well.
-const FAMILIES: &str = "crates/cli/src/simulate/families";
+const FAMILIES: &str = "cli/src/simulate/families";
 
 /// Folders of the protocols' crate that are no protocol: what several of them are built on.
 const SHARED: &[&str] = &["flow"];
@@ -93,7 +93,7 @@ fn crates_import_lower_floors_only() {
 /// One protocol never imports another: what they share belongs to core.
 #[test]
 fn protocols_do_not_import_one_another() {
-    let folder = root().join("crates/protocols/src");
+    let folder = root().join("consensus/protocols/src");
     let entries = fs::read_dir(&folder).expect("the protocols").flatten();
     let names: Vec<String> = entries
         .filter(|entry| entry.path().is_dir())
@@ -102,7 +102,7 @@ fn protocols_do_not_import_one_another() {
         .collect();
     let mut problems = Vec::new();
     for (path, text) in rust_sources() {
-        let Ok(inside) = path.strip_prefix("crates/protocols/src") else { continue };
+        let Ok(inside) = path.strip_prefix("consensus/protocols/src") else { continue };
         for other in names.iter().filter(|name| !inside.starts_with(name)) {
             if inside.components().count() > 1 && text.contains(&format!("crate::{other}")) {
                 problems.push(format!("{} imports crate::{other}", path.display()));

@@ -1,0 +1,108 @@
+//! The files of `packages/` fit the program that they are shipped with.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use common::{Client, Cluster, SYNOD, base64, free_ports, quiet, until};
+use serde_json::json;
+
+mod common;
+
+fn packages() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../packages")
+}
+
+/// The dashboard and the alert rules read metrics that a member serves.
+#[test]
+fn dashboards_and_alerts_read_metrics_that_exist() {
+    let cluster = Cluster::start(1, &[]);
+    let page = cluster.members[0].client().get("/metrics").expect("metrics");
+    let served: BTreeSet<&str> =
+        page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
+    for file in ["alerts.yaml", "dashboard.json"] {
+        let text =
+            fs::read_to_string(packages().join("monitoring").join(file)).expect("a file of the package");
+        let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        let prefixes = ["etcd_", "synod_", "process_", "grpc_server_"];
+        let read: BTreeSet<&str> =
+            words.filter(|word| prefixes.iter().any(|prefix| word.starts_with(prefix))).collect();
+        assert!(read.len() > 5, "{file} reads {read:?}");
+        for name in read {
+            let metric = name.strip_suffix("_bucket").unwrap_or(name);
+            assert!(served.contains(metric), "{file} reads {name}, which no member serves");
+        }
+    }
+}
+
+/// The Debian package's configuration starts a member; only its ports and folder differ here.
+#[test]
+fn the_packaged_configuration_starts_a_member() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let ports = free_ports(2);
+    let text = fs::read_to_string(packages().join("debian/synod.yaml")).expect("the configuration");
+    let text = text
+        .replace("/var/lib/synod", folder.path().to_str().expect("a plain name"))
+        .replace(":2379\n", &format!(":{}\n", ports[0]))
+        .replace(":2380\n", &format!(":{}\n", ports[1]));
+    let file = folder.path().join("synod.yaml");
+    fs::write(&file, text).expect("it can be written");
+    let mut command = Command::new(SYNOD);
+    quiet(command.args(["serve", "--config-file"]).arg(&file)).stdout(Stdio::null()).stderr(Stdio::null());
+    let mut member = command.spawn().expect("it starts");
+    until("the member serves", || {
+        Client::at(ports[0], Duration::from_secs(1)).put("key", "value").is_ok()
+            || member.try_wait().expect("its state").is_some()
+    });
+    let has_ended = member.try_wait().expect("its state");
+    let _ = member.kill();
+    let _ = member.wait();
+    assert_eq!(has_ended, None, "the member ended");
+    assert!(folder.path().join("data").is_dir(), "the data lies where the service may write");
+}
+
+/// With the chart's flags, pods that a larger `replicas` adds never create a second cluster: they wait for the first pod,
+/// are refused until they are added, and then join. A learner among them passes the startup probe.
+#[test]
+fn more_replicas_do_not_create_a_second_cluster() {
+    let chart = fs::read_to_string(packages().join("helm/synod/templates/members.yaml")).expect("the chart");
+    assert!(chart.contains("- --initial-cluster-founder={{ .Release.Name }}-0\n"));
+    let probe =
+        chart.split("startupProbe:").nth(1).and_then(|rest| rest.split("path: ").nth(1)?.split(',').next());
+
+    let founder = "--initial-cluster-founder=m0";
+    let mut cluster = Cluster::prepare(3, &[founder]);
+    let urls: Vec<_> =
+        cluster.members.iter().map(|member| format!("http://127.0.0.1:{}", member.peer)).collect();
+    cluster.members[0].add_flags(&[format!("--initial-cluster=m0={}", urls[0])]);
+    cluster.revive(0);
+    cluster.members[0].client().put("key", "value").expect("put");
+    cluster.members[0].kill();
+
+    for member in &mut cluster.members[1..] {
+        member.start();
+        until("it waits for the first pod", || member.log().contains("waiting for the founder"));
+    }
+    assert!(cluster.members[2].terminate().success());
+    cluster.members[0].start();
+    assert!(!cluster.members[1].ended_by_itself().success());
+    assert!(cluster.members[1].log().contains("add it first"), "{}", cluster.members[1].log());
+
+    let add = json!({ "peerURLs": [urls[1]], "isLearner": true });
+    until("a learner is added", || cluster.members[0].client().call("/v3/cluster/member/add", &add).is_ok());
+    cluster.members[1].start();
+    let read = json!({ "key": base64("key"), "serializable": true });
+    let mut learner = cluster.members[1].client();
+    until("it has the data", || learner.call("/v3/kv/range", &read).is_ok_and(|reply| reply["count"] == "1"));
+    assert_eq!(learner.get(probe.expect("a startup probe")).expect("a page"), "ok\n");
+}
+
+/// With the chart's flags, pods that start together create one cluster.
+#[test]
+fn the_first_pods_create_one_cluster() {
+    let cluster = Cluster::start(3, &["--initial-cluster-founder=m2"]);
+    cluster.members[0].client().put("key", "value").expect("put");
+    assert_eq!(cluster.members[2].client().read("key").expect("read"), Some(base64("value")));
+}
