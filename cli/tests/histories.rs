@@ -9,7 +9,7 @@ fn check(arguments: &[&str]) -> Output {
 }
 
 fn example(name: &str) -> String {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../check/histories").join(name).display().to_string()
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../lab/check/histories").join(name).display().to_string()
 }
 
 fn text(bytes: &[u8]) -> String {

@@ -4,7 +4,7 @@ macro_rules! golden {
     ($($folder:literal: $($name:literal)*;)*) => {
         &[$($((
             concat!($folder, "/", $name),
-            include_str!(concat!("../../protocols/tests/golden/", $folder, "/", $name, ".trace")),
+            include_str!(concat!("../../../consensus/protocols/tests/golden/", $folder, "/", $name, ".trace")),
         )),*),*]
     };
 }

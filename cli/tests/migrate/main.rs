@@ -24,7 +24,7 @@ const WRITERS: usize = 8;
 
 /// A data folder that a real etcd left, and what etcd said of it.
 fn fixture() -> (PathBuf, BTreeMap<String, String>) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../etcd-files/tests/fixtures/3.7");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../store/etcd-files/tests/fixtures/3.7");
     let facts = std::fs::read_to_string(folder.join("told.txt")).expect("the facts");
     let facts = facts.lines().filter_map(|line| line.split_once(' '));
     let facts = facts.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();

@@ -93,7 +93,7 @@ fn mixtures_are_refused() {
     assert!(refusal(&cluster).contains("mixes restored files"));
 
     let (cluster, _) = spoiled(None);
-    let etcds = fixture("../etcd-files/tests/fixtures/restored/member/wal");
+    let etcds = fixture("../store/etcd-files/tests/fixtures/restored/member/wal");
     copy(&etcds, &cluster.members[0].data.join("member/wal"));
     assert!(refusal(&cluster).contains("mixes restored files"));
 
@@ -164,7 +164,7 @@ fn directories_of_etcds_tools_start_under_any_flags() {
     ] {
         let mut cluster = Cluster::prepare(1, flags);
         let data = cluster.members[0].data.clone();
-        copy(&fixture("../etcd-files/tests/fixtures").join(restored), &data);
+        copy(&fixture("../store/etcd-files/tests/fixtures").join(restored), &data);
         if flags == [&elsewhere] {
             copy(&data.join("member/wal"), wal_dir.path());
             fs::remove_dir_all(data.join("member/wal")).expect("removed");
@@ -188,7 +188,7 @@ fn directories_of_etcds_tools_start_under_any_flags() {
 fn a_used_directory_of_etcd_is_refused() {
     let cluster = Cluster::prepare(1, &[]);
     let data = &cluster.members[0].data;
-    copy(&fixture("../etcd-files/tests/fixtures/3.7/member"), &data.join("member"));
+    copy(&fixture("../store/etcd-files/tests/fixtures/3.7/member"), &data.join("member"));
     assert!(refusal(&cluster).contains("synod migrate --from-dir"));
     assert_eq!(names(&data.join("member")).len(), 2);
 }
