@@ -9,6 +9,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader: it refuses writes and linearizable reads"
           description: "Check that a majority of the members runs and that they reach each other's peer ports."
+      - alert: SynodMemberIsolated
+        expr: synod_isolated{job=~".*(synod|etcd).*"} == 1
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reaches no quorum or no leader: it refuses writes and linearizable reads"
+          description: "Check that the other members run, and the network between this member and their peer ports (docs/failover.md)."
       - alert: SynodMajorityAtRisk
         expr: |
           sum by (job) (up{job=~".*(synod|etcd).*"}) <= floor(count by (job) (up{job=~".*(synod|etcd).*"}) / 2) + 1
@@ -25,6 +32,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} saw {{ $value | humanize }} new leaders in 15 minutes"
           description: "Slow disks, a busy network or a short --election-timeout are the usual causes."
+      - alert: SynodFalseSuspicions
+        expr: increase(synod_false_suspicions_total{job=~".*(synod|etcd).*"}[15m]) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} suspected a running member {{ $value | humanize }} times in 15 minutes"
+          description: "Heartbeats arrive late. Check for packet loss and CPU starvation, or set --election-timeout (docs/failover.md)."
       - alert: SynodProposalsFail
         expr: increase(etcd_server_proposals_failed_total{job=~".*(synod|etcd).*"}[15m]) > 5
         for: 5m
