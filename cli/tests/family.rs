@@ -48,20 +48,20 @@ fn protocols_do_not_mix() {
         assert!(!status.success() && said.contains("was written by --protocol=raft"), "{said}");
         for flag in other.row.flags.iter().filter(|flag| !protocol::owners(flag.name).contains(&"raft")) {
             let (status, said) = cluster.members[0].run_to_the_end(&format!("--{}=true", flag.name));
-            assert!(!status.success() && said.contains("means nothing to --protocol=raft"), "{said}");
+            assert!(!status.success() && said.contains("does not apply to --protocol=raft"), "{said}");
         }
     }
     for served in PROTOCOLS.iter().filter(|served| !(served.row.sizes.possible)(1)) {
         let alone = Cluster::prepare(1, &["--log-level=error"]);
         let (status, said) = alone.members[0].run_to_the_end(&format!("--protocol={}", served.row.name));
         let why = format!(
-            "--protocol={} cannot be founded with 1 member: allowed is {}",
+            "--protocol={} cannot be started with 1 member: expected {}",
             served.row.name, served.row.sizes.rule
         );
         assert!(!status.success() && said.contains(&why), "{said}");
     }
     // One of two members runs another protocol: neither accepts the other's messages, and both log the reason.
-    let Some(other) = others().find(|served| (served.row.sizes.possible)(2)) else { return };
+    let other = others().find(|served| (served.row.sizes.possible)(2)).expect("a protocol for two members");
     let mut two = Cluster::prepare(2, &["--log-level=warn"]);
     two.members[0].start();
     two.members[1].start_with(&format!("--protocol={}", other.row.name));

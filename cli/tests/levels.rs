@@ -134,8 +134,8 @@ fn nonsense_is_refused_by_name() {
         ("synod-session", cut, "checksum does not match"),
         ("synod-session", "-", "not hexadecimal"),
         ("synod-consistency", "strong", "must be linearizable, sequential, causal or eventual"),
-        ("synod-max-staleness", "soon", "must be a span"),
-        ("Grpc-Metadata-synod-max-staleness", "-1s", "must be a span"),
+        ("synod-max-staleness", "soon", "must be a duration"),
+        ("Grpc-Metadata-synod-max-staleness", "-1s", "must be a duration"),
     ] {
         let mut client = client(&cluster, 0, &[(header, value)]);
         let (code, output) = refused(client.put("a", "c"));

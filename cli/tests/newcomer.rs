@@ -6,7 +6,7 @@ mod common;
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 
-use common::{Cluster, PATIENCE, SYNOD, ended, free_ports, is_installed, until};
+use common::{Cluster, PATIENCE, SYNOD, ended, free_ports, installed_or_skip, until};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 
@@ -85,9 +85,9 @@ fn wrong_arguments_are_explained() {
         (&["bench", "load", "put", "--rate=-5", endpoint], "rate"),
         (&["check", "/nowhere/at-all"], "/nowhere/at-all: No such file"),
         (&["simulate", "--protocol=nope"], "there is no protocol `nope`"),
-        (&["contract", "--protocol=nope"], "--protocol=nope: allowed is raft"),
+        (&["contract", "--protocol=nope"], "--protocol=nope: expected raft"),
         (&["keygen"], "--into <FOLDER>"),
-        (&["demo", "--protocol=nope"], "--protocol=nope: allowed is raft"),
+        (&["demo", "--protocol=nope"], "--protocol=nope: expected raft"),
         (&["completions", "nope"], "[possible values: bash"),
         (&["man"], "<FOLDER>"),
         (&["serve", "--nmae=x"], "did you mean --name?"),
@@ -168,8 +168,7 @@ fn top_in_a_terminal() {
 /// no key left afterwards.
 #[test]
 fn lock_and_elect_on_a_real_etcd() {
-    if !is_installed("etcd", "--version") {
-        println!("skipped: there is no etcd");
+    if !installed_or_skip("etcd", "--version") {
         return;
     }
     let folder = tempfile::tempdir().expect("a folder");

@@ -62,9 +62,9 @@ fn a_reorganisation_is_reported() {
     watch.next_with("\"created\":true");
     cluster.members[1].start();
     let canceled = watch.next_with("\"canceled\":true");
-    assert!(canceled.contains("took back what was applied"), "{canceled}");
+    assert!(canceled.contains("rolled back applied writes"), "{canceled}");
     until("the first is told of it in its log", || {
-        cluster.members[0].log().contains("a reorganisation takes back")
+        cluster.members[0].log().contains("a reorganisation rolls back")
     });
     // The acknowledged writes return to the pool of pending commands and are mined again.
     for member in 0..2 {
@@ -101,11 +101,11 @@ fn a_lost_disk_is_replaced_by_an_empty_one() {
 fn flags_are_refused_by_name() {
     let mut cluster = Cluster::prepare(1, &["--log-level=warn", "--protocol=pow"]);
     for (flag, why) in [
-        ("--confirmations=0", "allowed is a whole number from 1 to 100"),
-        ("--confirmations=1.5", "allowed is a whole number from 1 to 100"),
-        ("--block-spacing=10ms", "allowed is a span from 250ms to 1h"),
-        ("--block-spacing=soon", "this is not a span"),
-        ("--mining-hashes=9999999", "allowed is a whole number from 0 to 8192"),
+        ("--confirmations=0", "expected a whole number from 1 to 100"),
+        ("--confirmations=1.5", "expected a whole number from 1 to 100"),
+        ("--block-spacing=10ms", "expected a duration from 250ms to 1h"),
+        ("--block-spacing=soon", "not a duration"),
+        ("--mining-hashes=9999999", "expected a whole number from 0 to 8192"),
     ] {
         let (status, output) = cluster.members[0].run_to_the_end(flag);
         assert!(!status.success() && output.contains(flag) && output.contains(why), "{flag}: {output}");
@@ -114,10 +114,7 @@ fn flags_are_refused_by_name() {
     until("it serves", || client(&cluster, 0).put("a", "1").is_ok());
     cluster.members[0].kill();
     let (status, output) = cluster.members[0].run_to_the_end("--block-spacing=300ms");
-    assert!(
-        !status.success() && output.contains("--block-spacing must be what it was at the start"),
-        "{output}"
-    );
+    assert!(!status.success() && output.contains("--block-spacing must keep its original value"), "{output}");
     cluster.members[0].start_with("--mining-hashes=0");
     until("it shows what it had", || {
         client(&cluster, 0).read("a").is_ok_and(|found| found == Some(base64("1")))

@@ -175,8 +175,8 @@ fn a_client_is_served_and_goes_on() {
     let mut late = Watch::begin(proxy.port, &json!({ "key": base64("a"), "start_revision": "2" }));
     assert!(late.next_with("compact_revision").contains(&last.to_string()));
     let why = refusal(client.call("/v3/cluster/member/list", &json!({})));
-    assert!(why.contains("the proxy does not give etcdserverpb.Cluster/MemberList"), "{why}");
-    assert!(!proxy.log().contains("signed something else"), "nobody lied: {}", proxy.log());
+    assert!(why.contains("the proxy does not support etcdserverpb.Cluster/MemberList"), "{why}");
+    assert!(!proxy.log().contains("signed a different answer"), "nobody lied: {}", proxy.log());
 }
 
 /// A member with a valid key that answers every request falsely, also unsolicited, or authenticates itself and then
@@ -320,7 +320,7 @@ fn liars_are_outvoted_and_named() {
     // Each command was executed once: the key's version counts them.
     let read = client.call("/v3/kv/range", &json!({ "key": base64("k") })).expect("read");
     assert_eq!(number(&read["kvs"][0]["version"]), 40, "{read}");
-    until("it is named", || proxy.log().contains("signed something else") && proxy.log().contains("m3"));
+    until("it is named", || proxy.log().contains("signed a different answer") && proxy.log().contains("m3"));
     drop(proxy);
 
     let (one, two) = (Fake::start(&four, "m1", false), Fake::start(&four, "m2", false));
@@ -332,7 +332,7 @@ fn liars_are_outvoted_and_named() {
     let put = json!({ "key": base64("k"), "value": base64("no") });
     let why = refusal(proxy.client().call("/v3/kv/put", &put));
     assert!(why.contains("1 of 4 members agree on an answer, and 2 are needed"), "{why}");
-    assert!(why.contains("m1 is silent, m2 is silent, m0, m3 do not say the same"), "{why}");
+    assert!(why.contains("m1 is silent, m2 is silent, m0, m3 disagree"), "{why}");
 }
 
 /// Forwards a connection in both directions, and changes a byte of the member's data now and then.
@@ -374,12 +374,12 @@ fn corrupted_answers_are_rejected() {
         client.put("g", &round.to_string()).expect("put");
         assert_eq!(client.read("g").expect("read"), Some(base64(round.to_string())));
     }
-    until("it is told", || proxy.log().contains("no word from this member"));
+    until("it is told", || proxy.log().contains("no response from this member"));
     for place in [1, 2] {
         endpoints[place] = format!("127.0.0.1:{}", garble(four.cluster.members[place].client));
     }
     let said = fails(&four.keys.join("pbft.keys"), &endpoints, &["--command-timeout=1"]);
-    assert!(said.contains("fewer than 2 of 4 members show by their signature"), "{said}");
+    assert!(said.contains("fewer than 2 of 4 members prove by signature"), "{said}");
 }
 
 fn fails(keys: &Path, endpoints: &[String], extra: &[&str]) -> String {
@@ -407,7 +407,7 @@ fn wrong_starts_are_refused() {
     let keys = folder.join("pbft.keys");
     let nobody: Vec<String> = free_ports(4).iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let said = fails(&folder.join("none"), &nobody, &[]);
-    assert!(said.contains("`synod keygen` makes both files"), "{said}");
+    assert!(said.contains("`synod keygen` creates both files"), "{said}");
     let said = fails(&keys, &nobody[..3], &[]);
     assert!(said.contains("--endpoints names 3 member(s)") && said.contains("the keys of 4"), "{said}");
     let twice: Vec<String> = vec![nobody[0].clone(); 4];
@@ -422,7 +422,7 @@ fn wrong_starts_are_refused() {
     command.arg("proxy").arg(format!("--endpoints={}", nobody.join(",")));
     command.arg(format!("--pbft-peers-keys={}", keys.display())).arg(url);
     let said = ended(&mut command).1;
-    assert!(said.contains("cannot listen at") && said.contains("--listen-client-urls"), "{said}");
+    assert!(said.contains("cannot listen on") && said.contains("--listen-client-urls"), "{said}");
     let mut endpoints = nobody.clone();
     endpoints[0] = format!("127.0.0.1:{}", raft.members[0].client);
     let said = fails(&keys, &endpoints, &["--command-timeout=1"]);

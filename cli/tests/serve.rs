@@ -264,13 +264,13 @@ fn wrong_flags_get_one_clear_sentence() {
         ("--listen-peer-urls=http://localhost:2379", "taken by --listen-client-urls"),
         ("--heartbeat-interval=1000", "at least as 5 times"),
         ("--initial-cluster=a=http://localhost:2380", "couldn't find local name"),
-        (&format!("{ports} --initial-cluster-state=existing"), "names nobody to ask"),
+        (&format!("{ports} --initial-cluster-state=existing"), "lists no other member"),
         ("--cert-file=x.pem", "--key-file is not: both are needed"),
-        ("--discovery=http://x", "version 2 of the discovery service is gone"),
+        ("--discovery=http://x", "version 2 of the discovery service is not supported"),
         ("--config-file=x.yml", "--config-file=x.yml: No such file"),
-        ("--feature-gates=AllGood=true", "there is no gate AllGood"),
-        ("--protocol=zab", "allowed is raft"),
-        (&format!("{ports} --data-dir=file"), "not a folder"),
+        ("--feature-gates=AllGood=true", "unknown gate AllGood"),
+        ("--protocol=zab", "expected raft"),
+        (&format!("{ports} --data-dir=file"), "not a directory"),
     ];
     for (flags, why) in cases {
         let mut command = Command::new(SYNOD);
@@ -306,7 +306,7 @@ fn a_taken_port_is_named() {
     let taken = std::net::TcpListener::bind(("127.0.0.1", cluster.members[0].client)).expect("bound");
     let (status, said) = cluster.members[0].run_to_the_end("--log-level=info");
     assert!(
-        !status.success() && said.contains("cannot listen at") && said.contains("--listen-client-urls"),
+        !status.success() && said.contains("cannot listen on") && said.contains("--listen-client-urls"),
         "{said}"
     );
     assert!(!cluster.members[0].data.exists());

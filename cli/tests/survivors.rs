@@ -80,7 +80,7 @@ fn one_survivor_is_enough() {
     assert!(!busy && output.contains("in use"), "{output}");
 
     let (status, output) = cluster.members[0].run_to_the_end("--force-new-cluster");
-    assert!(!status.success() && output.contains("another member of this cluster runs at"), "{output}");
+    assert!(!status.success() && output.contains("another member of this cluster is running at"), "{output}");
     cluster.members[1].kill();
     cluster.members[1].start_with("--force-new-cluster");
     until("it takes writes alone", || cluster.members[1].client().put("k50", "v").is_ok());
@@ -108,7 +108,7 @@ fn a_folder_founds_a_new_cluster() {
     new.await_ready();
     assert_eq!(first_answer(&new, 0), 20);
     let (well, output) = synod(&["recover", cluster.folder.path().to_str().expect("text")]);
-    assert!(!well && output.contains("no data folder of a member"), "{output}");
+    assert!(!well && output.contains("not a member's data directory"), "{output}");
 }
 
 /// Without a total order, no cluster can be created from a state: this is reported before a file is written.

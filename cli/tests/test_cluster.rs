@@ -142,7 +142,7 @@ fn bad_input_is_named() {
         (SYNOD, "--nemesis reorder", "use partition, kill, pause, members"),
         (SYNOD, "--node-count 16", "the limit with --cluster is 15"),
         (SYNOD, "-- --data-dir elsewhere", "--data-dir cannot be passed"),
-        (SYNOD, "-- --protocol zab", "allowed is raft"),
+        (SYNOD, "-- --protocol zab", "expected raft"),
         (SYNOD, "--node-count 1 -- --protocol causal", "needs linearizable reads"),
         (SYNOD, "--node-count 1 -w lock -- --protocol paxos", "does not give leases"),
     ] {

@@ -57,7 +57,7 @@ fn endless_header_blocks() {
     Victim::stands(100, |port| {
         for (part, words) in [
             (16_384, "a header block is longer than 65,536 bytes"),
-            (0, "a header block comes in too many frames"),
+            (0, "a header block is split into too many frames"),
         ] {
             let mut wire = Wire::connect(port, &[]);
             let mut out = BytesMut::new();

@@ -10,7 +10,7 @@ use prost_reflect::DynamicMessage;
 use serde_json::{Value, json};
 use synod_api::etcdserverpb as pb;
 use synod_api::{Method, Shape};
-use synod_load::client::{CallError, Client};
+use synod_client::{CallError, Client};
 
 use crate::common::{Cluster, base64};
 
@@ -32,7 +32,7 @@ pub(crate) enum Outcome {
     OldToken,
     /// "permission denied"
     Denied,
-    /// "ask a member"
+    /// "connect to a member"
     NoProxy,
 }
 
@@ -43,7 +43,7 @@ impl Outcome {
             ("invalid auth token", Outcome::BadToken),
             ("revision of auth store is old", Outcome::OldToken),
             ("permission denied", Outcome::Denied),
-            ("ask a member", Outcome::NoProxy),
+            ("connect to a member", Outcome::NoProxy),
         ];
         kinds.iter().find(|(text, _)| message.contains(text)).map_or(Outcome::LetIn, |(_, kind)| *kind)
     }

@@ -41,7 +41,7 @@ fn revived(cluster: &mut Cluster) -> Client {
 }
 
 fn skipped() {
-    println!("skipped: only root may mount a small file system");
+    crate::common::skip("this user may not mount a tmpfs");
 }
 
 /// A log that cannot grow stops the member with an error that names the file; a restart with more space has everything
@@ -65,7 +65,7 @@ fn while_it_writes() {
     let ended = cluster.members[0].ended_by_itself();
     assert!(!ended.success(), "{ended}");
     let log = cluster.members[0].log();
-    assert!(log.contains("no room on the disk") && log.contains("/log-"), "{log}");
+    assert!(log.contains("not enough disk space for") && log.contains("/log-"), "{log}");
     assert!(!log.contains("panicked"), "{log}");
 
     // Still full: whether or not the member can start, it loses nothing.
@@ -87,7 +87,7 @@ fn before_it_begins() {
     let Some(disk) = Mounted::at(&cluster.members[0].data, "1m") else { return skipped() };
     let (status, output) = cluster.members[0].run_to_the_end("--log-level=info");
     assert!(
-        !status.success() && output.contains("no room on the disk") && output.contains("log-"),
+        !status.success() && output.contains("not enough disk space for") && output.contains("log-"),
         "{output}"
     );
     disk.grow("32m");
@@ -109,7 +109,9 @@ fn while_it_saves_a_snapshot() {
     for i in 0..6 {
         client.put(&format!("key-{i}"), &value).expect("the log has room");
     }
-    until("it is told that there is no room", || cluster.members[0].log().contains("no room on the disk"));
+    until("it is told that there is no room", || {
+        cluster.members[0].log().contains("not enough disk space for")
+    });
     client.put("small", "1").expect("it serves on");
     disk.grow("64m");
     for i in 6..16 {

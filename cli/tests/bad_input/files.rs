@@ -177,7 +177,7 @@ fn flipped() {
 #[test]
 fn replaced() {
     let specimen = with_snapshot(End::Killed);
-    let outside = tempfile::tempdir().expect("a folder");
+    let outside = tempfile::tempdir().expect("a directory");
     let log = specimen.files("log-").remove(0);
     let snapshot = snapshot_of(&specimen);
     let fifo = |path: &Path| assert!(Command::new("mkfifo").arg(path).status().expect("mkfifo").success());
@@ -204,7 +204,7 @@ fn replaced() {
                 "{file} as {what} was taken for the file"
             );
         };
-        refuse("a folder", &|path| {
+        refuse("a directory", &|path| {
             fs::create_dir(path).expect("made");
             fs::write(path.join("x"), "x").expect("written");
         });
@@ -220,17 +220,21 @@ fn replaced() {
         let empty = spoil(&specimen, file, "emptied", |path| fs::write(path, "").expect("written"));
         assert_ne!(empty, Outcome::Whole, "{file} emptied");
     }
-    // Root can read files of any mode.
-    let probe = outside.path().join("probe");
-    fs::write(&probe, "x").expect("written");
-    let closed = |path: &Path| fs::set_permissions(path, fs::Permissions::from_mode(0o0)).expect("closed");
-    closed(&probe);
-    if fs::read(&probe).is_ok() {
-        println!("skipped: files of mode 0, for this user may read them all the same");
-    } else {
-        for file in ["identity", &log, &snapshot] {
-            assert_ne!(spoil(&specimen, file, "of mode 0", closed), Outcome::Whole, "{file} of mode 0");
+    // Root can read files of any mode, so the members that this thread starts run without those capabilities.
+    if rustix::process::geteuid().is_root() {
+        #[cfg(not(target_os = "linux"))]
+        return crate::common::skip("root can read files of any mode");
+        #[cfg(target_os = "linux")]
+        for capability in
+            [rustix::thread::CapabilitySet::DAC_OVERRIDE, rustix::thread::CapabilitySet::DAC_READ_SEARCH]
+        {
+            rustix::thread::remove_capability_from_bounding_set(capability)
+                .expect("root may drop a capability");
         }
+    }
+    let closed = |path: &Path| fs::set_permissions(path, fs::Permissions::from_mode(0o0)).expect("closed");
+    for file in ["identity", &log, &snapshot] {
+        assert_ne!(spoil(&specimen, file, "of mode 0", closed), Outcome::Whole, "{file} of mode 0");
     }
 }
 
@@ -240,9 +244,9 @@ fn missing() {
     let specimen = with_snapshot(End::Orderly);
     let remove = |path: &Path| fs::remove_file(path).expect("removed");
     let snapshot = snapshot_of(&specimen);
-    must_refuse(&specimen, &snapshot, "is missing, though the log rests on it", remove);
+    must_refuse(&specimen, &snapshot, "is missing, but the log depends on it", remove);
     let logs = specimen.files("log-");
-    must_refuse(&specimen, &logs[0], "is missing, though the log goes on without it", remove);
+    must_refuse(&specimen, &logs[0], "is missing from the middle of the log", remove);
     match specimen.spoilt(|data| logs.iter().for_each(|log| remove(&data.join(log)))) {
         Outcome::Refused(said) => assert!(said.contains("lost its log"), "{said}"),
         Outcome::Whole => panic!("a start without the log"),
@@ -277,7 +281,7 @@ fn swapped() {
 
     let later = "snapshot-00000000ffffffff";
     // Alone, it is not the snapshot that the log is based on; in addition to that one, it does no harm.
-    must_refuse(&specimen, &snapshot, "is missing, though the log rests on it", |path| {
+    must_refuse(&specimen, &snapshot, "is missing, but the log depends on it", |path| {
         fs::rename(path, path.with_file_name(later)).expect("renamed");
     });
     let beside = specimen.spoilt(|data| {
@@ -342,10 +346,10 @@ fn foreign_and_later() {
         content[sum_at..sum_at + 4].copy_from_slice(&sum.to_le_bytes());
         content
     };
-    must_refuse(&ours, &log, "has format version 3, this program knows up to 2", |path| {
+    must_refuse(&ours, &log, "has format version 3, but this release supports up to 2", |path| {
         fs::write(path, later(&ours.content(&log), 3, 124)).expect("written")
     });
-    must_refuse(&ours, &snapshot, "has format version 2, this program knows up to 1", |path| {
+    must_refuse(&ours, &snapshot, "has format version 2, but this release supports up to 1", |path| {
         fs::write(path, later(&ours.content(&snapshot), 2, 60)).expect("written");
     });
     let text = String::from_utf8(ours.content("identity"))

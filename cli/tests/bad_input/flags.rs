@@ -11,9 +11,9 @@ use std::process::{Command, Stdio};
 use crate::common::{Client, Cluster, PATIENCE, SYNOD, base64, ended, free_ports, until};
 use crate::specimen::{QUICK, Running};
 
-const WHOLE: &str = "allowed is a whole number from";
-const URL: &str = "allowed is http://HOST:PORT with a port from 1 to 65535";
-const SPAN: &str = "allowed is a span such as 500ms, 10s, 5m or 1h30m";
+const WHOLE: &str = "expected a whole number from";
+const URL: &str = "expected http://HOST:PORT with a port from 1 to 65535";
+const SPAN: &str = "expected a duration such as 500ms, 10s, 5m or 1h30m";
 
 /// Every message, word by word.
 #[test]
@@ -28,7 +28,7 @@ fn wrong_flags() {
         (&["--max-snapshots=-1"], format!("--max-snapshots=-1: {WHOLE} 0 to 9223372036854775807")),
         (
             &["--max-snapshots=1"],
-            "--max-snapshots=1: allowed is 0 (no bound) or at least 2, for one may be on its way to disk".into(),
+            "--max-snapshots=1: expected 0 (unlimited) or at least 2, because one may be in progress".into(),
         ),
         (&["--max-concurrent-streams=-1"], format!("--max-concurrent-streams=-1: {WHOLE} 1 to 4294967295")),
         (
@@ -49,29 +49,29 @@ fn wrong_flags() {
         // Durations.
         (
             &["--auto-compaction-retention=-1"],
-            "--auto-compaction-retention=-1: allowed is a number of hours from 0 on, or a span such as 5m".into(),
+            "--auto-compaction-retention=-1: expected a non-negative number of hours, or a duration such as 5m".into(),
         ),
         (
             &["--auto-compaction-retention=-1h"],
-            format!("--auto-compaction-retention=-1h: a span cannot be negative; {SPAN}"),
+            format!("--auto-compaction-retention=-1h: a duration cannot be negative; {SPAN}"),
         ),
         (
             &["--auto-compaction-mode=revision", "--auto-compaction-retention=-1"],
             format!("--auto-compaction-retention=-1: {WHOLE} 0 to 9223372036854775807"),
         ),
-        (&["--auto-compaction-mode=never"], "--auto-compaction-mode=never: allowed is periodic or revision".into()),
-        (&["--warning-apply-duration=-1s"], format!("--warning-apply-duration=-1s: a span cannot be negative; {SPAN}")),
-        (&["--watch-progress-notify-interval=1ms"], "--watch-progress-notify-interval: allowed is at least 100ms".into()),
+        (&["--auto-compaction-mode=never"], "--auto-compaction-mode=never: expected periodic or revision".into()),
+        (&["--warning-apply-duration=-1s"], format!("--warning-apply-duration=-1s: a duration cannot be negative; {SPAN}")),
+        (&["--watch-progress-notify-interval=1ms"], "--watch-progress-notify-interval: expected at least 100ms".into()),
         // Addresses.
         (
             &["--listen-peer-urls=http://a.example:2380"],
-            "--listen-peer-urls: 'http://a.example:2380': expected an IP address or localhost to listen at, not a name".into(),
+            "--listen-peer-urls: 'http://a.example:2380': expected an IP address or localhost to listen on, not a name".into(),
         ),
-        (&["--listen-peer-urls="], "--listen-peer-urls: there is no address; allowed is http://HOST:PORT,...".into()),
+        (&["--listen-peer-urls="], "--listen-peer-urls: no address is listed; expected http://HOST:PORT,...".into()),
         // The same port twice, also with overlapping addresses.
         (
             &["--listen-peer-urls=http://127.0.0.1:2380,http://127.0.0.1:2380"],
-            "--listen-peer-urls: 'http://127.0.0.1:2380' stands there twice".into(),
+            "--listen-peer-urls: 'http://127.0.0.1:2380' is listed twice".into(),
         ),
         (&["--listen-peer-urls=http://127.0.0.1:2379"], taken("listen-peer-urls", "http://127.0.0.1:2379", 2379, "listen-client-urls")),
         (&["--listen-peer-urls=http://0.0.0.0:2379"], taken("listen-peer-urls", "http://0.0.0.0:2379", 2379, "listen-client-urls")),
@@ -79,14 +79,14 @@ fn wrong_flags() {
         (&["--listen-metrics-urls=http://127.0.0.1:2380"], taken("listen-metrics-urls", "http://127.0.0.1:2380", 2380, "listen-peer-urls")),
         (
             &["--listen-client-urls=http://127.0.0.1:2379"],
-            "--advertise-client-urls is required when --listen-client-urls is set: where do clients reach this member?".into(),
+            "--advertise-client-urls is required when --listen-client-urls is set: it gives clients the address of this member".into(),
         ),
         // Lists of members that contradict themselves or other flags.
-        (&["--initial-cluster=default"], "--initial-cluster: 'default': allowed is NAME=http://HOST:PORT,...".into()),
-        (&["--initial-cluster=,"], "--initial-cluster: there is no member; allowed is NAME=http://HOST:PORT,...".into()),
+        (&["--initial-cluster=default"], "--initial-cluster: 'default': expected NAME=http://HOST:PORT,...".into()),
+        (&["--initial-cluster=,"], "--initial-cluster: no member is listed; expected NAME=http://HOST:PORT,...".into()),
         (
             &["--initial-cluster=default=http://localhost:2380,default=http://localhost:2380"],
-            "--initial-cluster: 'default=http://localhost:2380' stands there twice".into(),
+            "--initial-cluster: 'default=http://localhost:2380' is listed twice".into(),
         ),
         (
             &["--initial-cluster=default=http://localhost:2380,b=http://localhost:2380"],
@@ -101,19 +101,19 @@ fn wrong_flags() {
             "--initial-cluster says [http://localhost:9999] for \"default\" but --initial-advertise-peer-urls says \
              [http://localhost:2380]: the two must be the same".into(),
         ),
-        (&["--initial-cluster-state=old"], "--initial-cluster-state=old: allowed is new or existing".into()),
+        (&["--initial-cluster-state=old"], "--initial-cluster-state=old: expected new or existing".into()),
         // Unknown flags.
         (&["--frobnicate"], "flag provided but not defined: -frobnicate (--help lists all flags)".into()),
         (&["--nmae=x"], "flag provided but not defined: -nmae; did you mean --name? (--help lists all flags)".into()),
         (&["-"], "'-' is not a valid flag (--help lists all flags)".into()),
         (&["x"], "'x' is not a valid flag (--help lists all flags)".into()),
         (&["--name"], "flag needs an argument: --name".into()),
-        (&["--pre-vote=maybe"], "--pre-vote=maybe: not a boolean; allowed is true or false".into()),
+        (&["--pre-vote=maybe"], "--pre-vote=maybe: not a boolean; expected true or false".into()),
         (
             &["--name=a,b"],
-            "--name='a,b': allowed is a non-empty name without commas, equals signs and control characters".into(),
+            "--name='a,b': expected a non-empty name without commas, equals signs and control characters".into(),
         ),
-        (&["--log-level=loud"], "--log-level=loud: allowed is debug, info, warn, error, panic or fatal".into()),
+        (&["--log-level=loud"], "--log-level=loud: expected debug, info, warn, error, panic or fatal".into()),
     ];
     for (flags, sentence) in table {
         expect(flags, &[], &sentence);
@@ -146,7 +146,7 @@ fn wrong_urls() {
 }
 
 fn taken(flag: &str, url: &str, port: u16, other: &str) -> String {
-    format!("--{flag}: '{url}': port {port} is taken by --{other} already; each needs its own")
+    format!("--{flag}: '{url}': port {port} is already used by --{other}; each needs its own")
 }
 
 /// Starts the program with these flags and variables; requires status 2 and exactly this message.
@@ -180,7 +180,7 @@ fn variables_that_conflict() {
     expect(
         &[],
         &[("ETCD_PRE_VOTE", "maybe")],
-        "ETCD_PRE_VOTE in the environment: --pre-vote=maybe: not a boolean; allowed is true or false",
+        "ETCD_PRE_VOTE in the environment: --pre-vote=maybe: not a boolean; expected true or false",
     );
     expect(&[], &[("ETCD_CERT_FILE", "x.pem")], "--cert-file is set, but --key-file is not: both are needed");
     expect(&[], &[("ETCD_ELECTION_TIMEOUT", "x")], &format!("--election-timeout=x: {WHOLE} 1 to 50000"));
@@ -224,17 +224,17 @@ fn folders_and_ports() {
     let in_use = format!("{data}/member is in use by another process (process ");
     let rows = [
         (data.clone(), in_use),
-        (path("file"), format!("--data-dir={}: this is not a folder", path("file"))),
+        (path("file"), format!("--data-dir={}: not a directory", path("file"))),
         (
             path("file/below"),
             format!(
-                "{}: looking at the data folder failed: Not a directory (os error 20)",
+                "{}: inspecting the data directory failed: Not a directory (os error 20)",
                 path("file/below")
             ),
         ),
         (
             "/proc/synod".into(),
-            "/proc/synod: making the data folder failed: No such file or directory (os error 2)".into(),
+            "/proc/synod: creating the data directory failed: No such file or directory (os error 2)".into(),
         ),
     ];
     for (data, sentence) in rows {
@@ -279,8 +279,7 @@ fn alone(data: &Path, ports: &[u16]) -> Command {
 #[test]
 fn ipv6() {
     if TcpListener::bind("[::1]:0").is_err() {
-        println!("skipped: this system has no IPv6");
-        return;
+        return crate::common::skip("this system has no IPv6");
     }
     let ports = free_ports(2);
     let folder = tempfile::tempdir().expect("a folder");
@@ -312,8 +311,7 @@ fn wrong_clocks() {
     ];
     let libraries = places.map(|place| PathBuf::from(place).join("faketime/libfaketime.so.1"));
     let Some(library) = libraries.iter().find(|library| library.exists()) else {
-        println!("skipped: libfaketime is not installed");
-        return;
+        return crate::common::skip("libfaketime is not installed");
     };
     let ports = free_ports(2);
     let folder = tempfile::tempdir().expect("a folder");

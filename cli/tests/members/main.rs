@@ -232,7 +232,7 @@ fn a_wiped_member_does_not_vote() {
     cluster.members[lost].kill();
     fs::remove_dir_all(&cluster.members[lost].data).expect("wiped");
     let (status, output) = cluster.members[lost].run_to_the_end("--log-level=error");
-    assert!(!status.success() && output.contains("must not vote again under its old name"), "{output}");
+    assert!(!status.success() && output.contains("must not vote again under its old ID"), "{output}");
     let id = id_of(&cluster, 0, lost);
     call(&cluster, 0, "remove", &json!({ "ID": id })).expect("removed");
     let (status, output) = cluster.members[lost].run_to_the_end("--log-level=error");
@@ -353,8 +353,8 @@ fn data_beats_flags() {
     put(&cluster, 0, "before");
     let others = [
         ("--initial-cluster=new0=http://127.0.0.1:9", "must be the same"),
-        ("--initial-cluster=what is this", "allowed is NAME="),
-        ("--initial-cluster-token=other", "founded with another one"),
+        ("--initial-cluster=what is this", "expected NAME="),
+        ("--initial-cluster-token=other", "created with a different token"),
     ];
     for (member, (flag, differs)) in others.into_iter().enumerate() {
         assert!(cluster.members[member].terminate().success());
@@ -367,7 +367,10 @@ fn data_beats_flags() {
         cluster.members[member].start_with(flag);
         until("it serves", || cluster.members[member].is_healthy());
         let log = cluster.members[member].log();
-        assert!(log.contains("the data folder knows the cluster") && log.contains(differs), "{log}");
+        assert!(
+            log.contains("using the cluster configuration in the data directory") && log.contains(differs),
+            "{log}"
+        );
     }
     until("all are listed under their new names", || {
         list(&cluster, 0).iter().all(|member| {

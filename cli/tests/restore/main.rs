@@ -129,7 +129,7 @@ fn invalid_snapshots_are_refused() {
         bytes.extend_from_slice(&hash);
         bytes
     };
-    refused(b"", "not all of one");
+    refused(b"", "or truncated");
     refused(&good[..good.len() - 1], "no hash at its end");
     refused(&good[512..], "sha256");
     for at in [0, good.len() / 2, good.len() - 1] {
@@ -137,7 +137,7 @@ fn invalid_snapshots_are_refused() {
         bad[at] ^= 1;
         refused(&bad, "sha256");
     }
-    refused(&sealed(vec![7; 1024]), "no snapshot of a Synod cluster");
+    refused(&sealed(vec![7; 1024]), "not a snapshot of Synod");
     let mut bolt = vec![0; 4096];
     bolt[16..20].copy_from_slice(&0xed0c_daed_u32.to_le_bytes());
     refused(&sealed(bolt), "page");
@@ -149,8 +149,8 @@ fn invalid_snapshots_are_refused() {
         snapshot(&["restore", text(&file)], &more)
     };
     for (flag, why) in [
-        ("--protocol=multipaxos", "only a cluster of --protocol=raft"),
-        ("--initial-cluster-state=existing", "founds a new cluster"),
+        ("--protocol=multipaxos", "only --protocol=raft"),
+        ("--initial-cluster-state=existing", "creates a new cluster"),
         ("--nonsense", "--help"),
     ] {
         let (well, said) = restore(&[flag]);

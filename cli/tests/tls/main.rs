@@ -106,7 +106,7 @@ fn who_has_a_certificate_is_served() {
     for (endpoint, authority, identity, why) in [
         (endpoint, &ours, None, "certificate"),
         (endpoint, &ours, Some(&stranger), "remote error: tls: unknown certificate authority"),
-        (endpoint, &others, Some(&alice), "signed by an unknown authority"),
+        (endpoint, &others, Some(&alice), "signed by an unknown CA"),
         (&plain, &ours, Some(&alice), "this port speaks TLS"),
     ] {
         let (served, text) = synod(endpoint, &authority.file, identity, &["get", "a"]);
@@ -161,7 +161,7 @@ fn certificates_are_replaced_while_clients_write() {
     let (served, text) = synod(&member.endpoint, &next.file, Some(&alice), &["get", "a"]);
     assert!(served, "{text}");
     let (served, text) = synod(&member.endpoint, &former.file, Some(&alice), &["get", "a"]);
-    assert!(!served && text.contains("signed by an unknown authority"), "{text}");
+    assert!(!served && text.contains("signed by an unknown CA"), "{text}");
     let output = load.wait_with_output().expect("it ends");
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("a report");
     let log = fs::read_to_string(&member.log).unwrap_or_default();

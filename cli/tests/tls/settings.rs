@@ -118,7 +118,7 @@ fn commands_present_and_explain_certificates() {
     for (chain, key, why) in [
         (file("weak.pem"), file("weak.key"), "has an RSA key of 1024 bits: issue it again with a new key"),
         (file("member.pem"), file("weak.key"), "the key is damaged or not supported: use RSA with 2048"),
-        (file("member.pem"), &case.pem("key"), "do not belong together"),
+        (file("member.pem"), &case.pem("key"), "do not match"),
         (
             &Case::named("leaf: expired").pem("chain"),
             &case.pem("key"),

@@ -41,7 +41,7 @@ pub enum Change {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// A joint configuration is in force and must be left first.
-    #[error("the configuration is already joint: the change under way must finish first")]
+    #[error("the configuration is already joint: the change in progress must finish first")]
     AlreadyJoint,
     /// There is no joint configuration to leave.
     #[error("the configuration is not joint: there is nothing to leave")]

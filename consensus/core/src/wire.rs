@@ -70,7 +70,7 @@ pub enum WireError {
         allowed: &'static str,
     },
     /// Bytes after the end of the value.
-    #[error("{extra} bytes too many after the end")]
+    #[error("{extra} trailing bytes after the end")]
     Trailing {
         /// The number of extra bytes.
         extra: usize,

@@ -11,12 +11,14 @@
 use std::collections::VecDeque;
 
 use synod_core::{Change, Coordinator, Described, Members, NodeId, Order, Refusal, Time};
-use synod_kv::op::{MemberAttributes, Op};
+use synod_core::{Managed as _, MemberAttributes, NodeCommand};
 
 use crate::checks::{Verdict, check, keeps_quorum};
 use crate::mutants::Mutant;
 use crate::waiters::Writer;
-use crate::{Decline, Edit, Failure, Guard, HasStore, Host, MemberChange, MemberReply, MemberRequest, Node};
+use crate::{
+    Application, Decline, Edit, Failure, Guard, Host, MemberChange, MemberReply, MemberRequest, Node,
+};
 
 /// Waiting membership changes; further ones are refused.
 const CHANGING_MAX: usize = 16;
@@ -88,7 +90,7 @@ fn is_in_force(change: Change, members: &Members) -> bool {
         }
 }
 
-impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// The checks that need no quorum, at the member that the client uses: without one, the call would time out.
     pub(crate) fn check_early(&self, now: Time, change: &MemberChange) -> Result<(), Decline> {
         if !P::CHANGES_MEMBERS {
@@ -134,7 +136,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
     }
 
     fn end_change(&mut self, pending: &Pending, reply: MemberReply) {
-        tracing::info!(change = ?pending.change.edit, ?reply, "membership change ended");
+        tracing::info!(change = ?pending.change.edit, ?reply, "membership change finished");
         (self.changes.step_at, self.bury_at, self.is_flush_due) = (Time::ZERO, Time::ZERO, true);
         self.respond(pending.origin, reply);
     }
@@ -181,7 +183,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
             if let Edit::Add { id, .. } = first.change.edit
                 && Mutant::TimeoutForgetsAddress.is_on()
             {
-                self.submit_anywhere(&Op::MemberForget { node: id.0 });
+                self.submit_anywhere(M::State::encode(NodeCommand::Forget(id)));
             }
             return decline(Decline::Busy);
         }
@@ -193,7 +195,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
             _ if now < self.changes.step_at || self.handover.is_some() => None,
             Stage::New if P::ORDER == Order::Total => {
                 first.begun = Some((term, now));
-                self.commit_step(now, first, &Op::LeaseCheckpoint { remaining: Vec::new() });
+                self.commit_step(now, first, NodeCommand::Noop);
                 None
             }
             Stage::New | Stage::Ready if self.is_settled() => {
@@ -203,8 +205,9 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    fn commit_step(&mut self, now: Time, first: &mut Pending, op: &Op) {
-        first.stage = Stage::Committing(self.submit_own(now, op, Some(Writer::ChangeStep)).number);
+    fn commit_step(&mut self, now: Time, first: &mut Pending, command: NodeCommand) {
+        let payload = M::State::encode(command);
+        first.stage = Stage::Committing(self.submit_own(now, payload, Some(Writer::ChangeStep)).number);
         self.changes.step_at = now + self.settings.retry_interval();
     }
 
@@ -222,7 +225,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
             let stored = self.roster.attributes(*id).cloned().unwrap_or_default();
             if stored.peer_urls != *peer_urls {
                 let attributes = MemberAttributes { peer_urls: peer_urls.clone(), ..stored };
-                self.commit_step(now, first, &Op::MemberPublish { node: id.0, attributes });
+                self.commit_step(now, first, NodeCommand::Publish(*id, attributes));
                 return Ok(None);
             }
         }

@@ -1,7 +1,7 @@
 //! The node with one rule left out; see [`synod_core::thread_mutants!`].
 
 synod_core::thread_mutants! {
-    /// A cluster founded by one member elects after two heartbeats for life, whatever the election timeout.
+    /// A cluster that began with one member keeps electing after two heartbeats, ignoring the election timeout.
     FounderShortensTimeout,
     /// A peer that this member's own log does not name yet is refused.
     RefusesUnknownPeers,
@@ -11,6 +11,8 @@ synod_core::thread_mutants! {
     ChecksChangesEarly,
     /// A member add that times out deletes the address, although the member may still be added.
     TimeoutForgetsAddress,
-    /// Removed members are remembered in memory alone, so nobody tells them after a restart.
+    /// Removed members are remembered only in memory, so they are not notified after a restart.
     ForgetsRemovedMembers,
+    /// A lease renewal is acknowledged without a command in the log, although the next leader relies on the log.
+    RenewsWithoutLog,
 }

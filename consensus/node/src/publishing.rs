@@ -1,10 +1,10 @@
 //! Publishes this member's name and URLs in the store, once the cluster works.
 
 use synod_core::{Described, Time};
-use synod_kv::op::{MemberAttributes, Op};
+use synod_core::{Managed as _, MemberAttributes, NodeCommand};
 
 use crate::waiters::{Reader, Writer};
-use crate::{Failure, HasStore, Host, Node, Report, Settings};
+use crate::{Application, Failure, Host, Node, Report, Settings};
 
 /// The progress of the publication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ impl Publishing {
     }
 }
 
-impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// A member publishes only once it belongs to the configuration: attributes outside it mark one that was removed.
     pub(crate) fn publishing_deadline(&self) -> Option<Time> {
         match self.publishing {
@@ -50,14 +50,14 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
             failed => return self.on_published(now, failed),
         }
         let Some(flags) = self.settings.attributes.clone() else { return };
-        let stored = self.with_store(|store| store.members().get(&me.0).cloned());
+        let stored = self.with_state(|state| state.member_table().get(&me.0).cloned());
         // Peer URLs in the store take precedence over the flags: they may have been updated since.
         let updated = stored.as_ref().map(|stored| stored.peer_urls.clone()).filter(|urls| !urls.is_empty());
         let attributes = MemberAttributes { peer_urls: updated.unwrap_or(flags.peer_urls), ..flags };
         if stored.as_ref() == Some(&attributes) {
             return self.on_published(now, Ok(()));
         }
-        self.submit_own(now, &Op::MemberPublish { node: me.0, attributes }, Some(Writer::Publish));
+        self.submit_own(now, M::State::encode(NodeCommand::Publish(me, attributes)), Some(Writer::Publish));
     }
 
     pub(crate) fn on_published(&mut self, now: Time, outcome: Result<(), Failure>) {
@@ -68,7 +68,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
             }
             Err(failure) => {
                 if matches!(failure, Failure::TimedOut(_)) {
-                    tracing::warn!(?failure, "cannot publish this member yet; trying again");
+                    tracing::warn!(?failure, "cannot publish this member yet; retrying");
                 }
                 Publishing::Due(now + self.settings.heartbeat)
             }

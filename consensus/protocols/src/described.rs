@@ -59,7 +59,7 @@ describe! {
     }
 
     pbft::Pbft = "pbft",
-    "PBFT: decides although a third of the members lie; a client still trusts the member that it talks to" {
+    "PBFT: tolerates Byzantine faults in fewer than a third of the members; a client still trusts the member it talks to" {
         const CHANGES_MEMBERS: bool = false;
 
         /// All replicas beyond a quorum: f, and one more for some n that are not 3f + 1.
@@ -74,10 +74,10 @@ describe! {
     }
 
     backup::PrimaryBackup = "primary-backup",
-    "primary-backup: one orders, its backups follow; every backup must have a write (sync), or none need (async)" {}
+    "primary-backup: the primary orders writes; a write waits for every backup (sync) or for none (async)" {}
 
     causal::Causal = "causal",
-    "causal broadcast: every member takes writes alone, and all hold the same once they have heard of everything" {
+    "causal broadcast: every member accepts writes alone, and all converge once they have received every write" {
         const ORDER: Order = Order::Causal;
         const COORDINATOR: Coordinator = Coordinator::Anyone;
 
@@ -88,7 +88,7 @@ describe! {
     }
 
     pow::Pow = "pow",
-    "proof of work: nobody votes, every member mines, and the chain with the most work counts; nothing is ever certain" {
+    "proof of work: no voting; every member mines, and the chain with the most work wins; finality is probabilistic" {
         const COORDINATOR: Coordinator = Coordinator::Anyone;
         const CHANGES_MEMBERS: bool = false;
 

@@ -15,7 +15,7 @@
 
 use synod_core::{Batch, Command, Index, batch_bytes};
 
-/// So many bytes of a single write count fully towards [`CompactionPolicy::bytes_min`].
+/// This many bytes of a single write count fully towards [`CompactionPolicy::bytes_min`].
 const WHOLE_BYTES_MAX: usize = 1 << 10;
 /// Beyond those, one byte in so many counts, so that the log's size stays bounded.
 const LONG_BYTES_PER_BYTE: usize = 8;

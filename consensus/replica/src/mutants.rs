@@ -5,11 +5,11 @@ synod_core::thread_mutants! {
     SnapshotBehindItself,
     /// Messages do not wait for the records that they promise.
     PromisesEarly,
-    /// Reads are answered when they are fenced, not when everything before the fence is applied.
+    /// Reads are answered once their barrier is known, not once everything before it is applied.
     ReadsBeforeApplied,
-    /// A replica is shown to clients as soon as it has started, and not when it has applied again what it had shown before.
+    /// A restarted replica serves clients before it has reapplied the entries that it had served.
     OpensAtOnce,
-    /// Members are added and removed without a look at who is connected, and no quorum may be left (etcd without its strict check).
+    /// Members are added and removed without checking which are connected, and no quorum may be left (etcd without its strict check).
     ChangesUnhealthy,
     /// A checkpoint leaves out its last record: a vote, or the newest entry.
     CheckpointForgets,

@@ -40,27 +40,27 @@ macro_rules! kinds {
 }
 
 kinds! {
-    Delay "delay" "Packets take long, some very long.",
-    Loss "loss" "Packets vanish, up to two in five.",
-    Duplicate "duplicate" "Packets come twice, up to every other one.",
+    Delay "delay" "Packets are delayed, some for a long time.",
+    Loss "loss" "Up to two in five packets are lost.",
+    Duplicate "duplicate" "Up to half of the packets are duplicated.",
     Reorder "reorder" "Later packets overtake earlier ones.",
     Corrupt "corrupt" "Packets arrive with flipped bits.",
     Clog "clog" "A link holds everything back for a while.",
-    Partition "partition" "The network falls apart in one of eight shapes.",
-    Kill "kill" "A process ends and starts again; the system's memory survives.",
-    Power "power" "A machine loses its power, and what was not synced.",
-    Blackout "blackout" "All machines lose their power at once.",
+    Partition "partition" "The network is partitioned in one of eight shapes.",
+    Kill "kill" "A process is killed and restarted; the page cache survives.",
+    Power "power" "A machine loses power, and its unsynced writes.",
+    Blackout "blackout" "All machines lose power at once.",
     CrashPoint "crash-point" "The power fails in the middle of one write, sync, rename or send.",
-    Pause "pause" "A process stands still for a while.",
+    Pause "pause" "A process is paused for a while.",
     Drift "drift" "Clocks run at different speeds.",
     Jump "jump" "A clock leaps ahead.",
     SlowDisk "slow-disk" "Syncs take seconds.",
-    StuckDisk "stuck-disk" "A disk finishes nothing for a while.",
-    FullDisk "full-disk" "There is no room left for a while.",
+    StuckDisk "stuck-disk" "A disk completes no writes for a while.",
+    FullDisk "full-disk" "A disk is full for a while.",
     DiskError "disk-error" "A write or a sync fails, once or until the disk is replaced.",
     Rot "rot" "A bit on a disk flips.",
-    Misdirect "misdirect" "A sector is written in another one's place.",
-    Stale "stale" "A sector goes back to what it was.",
+    Misdirect "misdirect" "A sector is written to the wrong place.",
+    Stale "stale" "A sector reverts to its earlier content.",
     Wipe "wipe" "A disk is replaced by an empty one, and the replica comes back under its old name.",
     Members "members" "Replicas are added, promoted and removed.",
     Transfer "transfer" "Leadership is handed over.",
@@ -68,9 +68,11 @@ kinds! {
     Byzantine "byzantine" "Replicas lie, as many as the protocol claims to tolerate.",
     Reset "reset" "The connections of a member are reset, and need a new handshake.",
     Bandwidth "bandwidth" "Links are narrow: a snapshot takes several election timeouts.",
-    Growth "growth" "The cluster is founded by one member, and grown by learners.",
+    Growth "growth" "The cluster starts with one member, and grows by learners.",
     OlderRelease "older-release" "Some members run an older release, and are upgraded or rolled back.",
     ZeroedEnd "zeroed-end" "The end of a log reads as zeros, long after it was synced.",
+    FalseHint "false-hint" "All members are told that their connection to a healthy member has closed.",
+    MissingHint "missing-hint" "Members learn late that a connection has closed.",
 }
 
 /// A set of kinds.
@@ -285,6 +287,8 @@ pub enum Fault {
     Transfer { draw: u64 },
     /// All connections from and to a member close.
     Reset { target: Target },
+    /// The other members believe for this time that their connections to a member have closed.
+    FalseHint { target: Target, lasts: Duration },
     /// The next step of a cluster that grows to `voters`.
     Grow { voters: usize, draw: u64 },
     /// A member restarts with the current release; if it has that and `may_roll_back`, with an older one.

@@ -56,7 +56,7 @@ impl Choices {
             "" => Ok(empty),
             "TLS1.2" => Ok(2),
             "TLS1.3" => Ok(3),
-            other => Err(TlsError::new(format!("--{flag}={other}: allowed is TLS1.2 or TLS1.3"))),
+            other => Err(TlsError::new(format!("--{flag}={other}: expected TLS1.2 or TLS1.3"))),
         };
         let (from, to) = (number("tls-min-version", oldest, 2)?, number("tls-max-version", newest, 3)?);
         if from > to {
@@ -95,7 +95,7 @@ impl Choices {
                     let names: Vec<_> =
                         provider.cipher_suites.iter().map(|suite| name_of(suite.suite())).collect();
                     return Err(TlsError::new(format!(
-                        "--cipher-suites: there is no '{name}'; there are {}",
+                        "--cipher-suites: unknown suite '{name}'; known suites: {}",
                         names.join(", ")
                     )));
                 }
@@ -150,7 +150,7 @@ mod tests {
         let some = Choices::parse("TLS1.2", "TLS1.2", some).expect("one of two");
         assert_eq!((count(&some), some.left_out.len()), (4, 1));
         for (from, to, suites, why) in [
-            ("TLS1.1", "", "", "allowed is TLS1.2 or TLS1.3"),
+            ("TLS1.1", "", "", "expected TLS1.2 or TLS1.3"),
             ("TLS1.3", "TLS1.2", "", "is above"),
             ("", "", "AES", "there is no 'AES'"),
             ("", "TLS1.2", "TLS_RSA_WITH_AES_128_CBC_SHA", "weak"),

@@ -57,7 +57,7 @@ pub async fn connect(
     within: Duration,
 ) -> io::Result<TlsStream> {
     let name = ServerName::try_from(host.to_owned())
-        .map_err(|_| io::Error::other(format!("no certificate can be for a host named '{host}'")))?;
+        .map_err(|_| io::Error::other(format!("'{host}' is not a valid host name for a certificate")))?;
     elsewhere(socket, within, move |socket| async move {
         TlsConnector::from(config).connect(name, socket).await.map(tokio_rustls::TlsStream::from)
     })

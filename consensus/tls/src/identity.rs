@@ -35,7 +35,7 @@ pub(crate) fn read(certificate: &Path, key: &Path) -> Result<Arc<SingleCertAndKe
     })?;
     if signer.public_key().is_none_or(|own| *own != *public) {
         let (certificate, key) = (certificate.display(), key.display());
-        return Err(TlsError::new(format!("{certificate} and {key} do not belong together")));
+        return Err(TlsError::new(format!("{certificate} and {key} do not match")));
     }
     Ok(Arc::new(CertifiedKey::new(chain, signer).into()))
 }

@@ -32,7 +32,7 @@ pub fn certificate(folder: &Path, hosts: &[String], years: u32) -> Result<(PathB
         return Ok((certificate, key));
     }
     let wrong = |error: &dyn std::fmt::Display| {
-        TlsError::new(format!("{}: no certificate can be made: {error}", folder.display()))
+        TlsError::new(format!("{}: cannot generate a certificate: {error}", folder.display()))
     };
     // The usual curve: the library's own choice, P-384, takes thirty times as long to sign.
     let secret = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| wrong(&error))?;

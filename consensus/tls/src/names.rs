@@ -88,14 +88,11 @@ impl Allowed {
             let name = common_name(certificate).unwrap_or_default();
             if !self.common_names.contains(&name) {
                 let name = name.escape_debug();
-                return refuse(format!("its common name '{name}' is not among those that are allowed"));
+                return refuse(format!("its common name '{name}' is not allowed"));
             }
         }
         if !self.hosts.is_empty() && !self.hosts.iter().any(|host| is_for(certificate, host)) {
-            return refuse(format!(
-                "it is for none of the hosts that are allowed ({})",
-                self.hosts.join(", ")
-            ));
+            return refuse(format!("it is valid for none of the allowed hosts ({})", self.hosts.join(", ")));
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     if length > BYTES_MAX {
         return Err(TlsError::in_file(
             path,
-            format!("it has {length} bytes: this is no file of certificates"),
+            format!("it has {length} bytes, too many for a certificate file"),
         ));
     }
     fs::read(path).map_err(unreadable)
@@ -34,7 +34,7 @@ fn tidy(bytes: &[u8]) -> String {
 /// All sections of one kind.
 fn sections<T: PemObject>(path: &Path, text: &str) -> Result<Vec<T>, TlsError> {
     let found: Result<Vec<T>, _> = T::pem_slice_iter(text.as_bytes()).collect();
-    found.map_err(|_| TlsError::in_file(path, "it is damaged: a PEM section is cut short, or is not base64"))
+    found.map_err(|_| TlsError::in_file(path, "it is damaged: a PEM section is truncated, or is not base64"))
 }
 
 /// All certificates of a file, in order; at least one.

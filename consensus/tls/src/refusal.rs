@@ -49,7 +49,7 @@ pub(crate) fn sentence(error: &Error) -> String {
         Error::InvalidCertificate(wrong) => match wrong {
             CertificateError::NotValidForNameContext { presented, .. } => return presented.concat(),
             CertificateError::UnknownIssuer => {
-                "the certificate is signed by an unknown authority: trust its CA, or send its intermediate CAs with it"
+                "the certificate is signed by an unknown CA: trust that CA, or send the intermediate CAs with the certificate"
             }
             CertificateError::Expired => "the certificate has expired: renew it, or correct the clock",
             CertificateError::Revoked => "the certificate, or a CA above it, was revoked",
@@ -57,7 +57,7 @@ pub(crate) fn sentence(error: &Error) -> String {
         },
         // In the words of Go's library, which etcd logs and alerting rules look for.
         Error::AlertReceived(alert) => return format!("remote error: tls: {}", alert_text(*alert)),
-        Error::NoCertificatesPresented => "the client has shown no certificate",
+        Error::NoCertificatesPresented => "the client sent no certificate",
         Error::NoApplicationProtocol => "the other side offers no protocol (ALPN) that this port serves",
         Error::PeerIncompatible(
             PeerIncompatible::Tls12NotOffered
@@ -73,7 +73,7 @@ pub(crate) fn sentence(error: &Error) -> String {
             "the two sides have no TLS version, key exchange or signature algorithm in common"
         }
         Error::InvalidMessage(_) => "the other side does not speak TLS: is its port plain text (http://)?",
-        Error::DecryptError => "a TLS record cannot be decrypted: it was changed on the way",
+        Error::DecryptError => "a TLS record cannot be decrypted: it was modified in transit",
         _ => "the other side has violated the TLS protocol",
     };
     text.to_owned()

@@ -76,7 +76,7 @@ impl<T> Renewed<T> {
         if let Err(error) = self.refresh(&mut held)
             && !was_outdated
         {
-            tracing::warn!(%error, "certificates have changed and cannot be used: the former ones stay");
+            tracing::warn!(%error, "the changed certificates cannot be used; keeping the previous ones");
         }
         held.made.clone()
     }

@@ -22,7 +22,7 @@ impl Revoked {
         let mut rest = &der[..];
         while !rest.trim_ascii().is_empty() {
             let (next, list) = CertificateRevocationList::from_der(rest)
-                .map_err(|_| TlsError::in_file(path, "the revocation list is damaged or cut short"))?;
+                .map_err(|_| TlsError::in_file(path, "the revocation list is damaged or truncated"))?;
             let issuer: Arc<[u8]> = list.issuer().as_raw().into();
             for entry in list.iter_revoked_certificates() {
                 revoked.0.entry(entry.serial().to_bytes_be()).or_default().push(issuer.clone());

@@ -15,7 +15,7 @@ use synod_core::Index;
 pub enum LogError {
     /// The operating system returned an error.
     #[error(
-        "{file}: {action} failed: {source}; nothing is retried on this file: see to the disk (or to the file's owner and mode), then start again"
+        "{file}: {action} failed: {source}; nothing is retried on this file: check the disk and the file's owner and mode, then restart"
     )]
     Io {
         /// The operation that failed.
@@ -26,7 +26,7 @@ pub enum LogError {
         source: Arc<io::Error>,
     },
     /// There is no room for a new file. Nothing was changed, and the call may be retried.
-    #[error("{file}: no room on the disk for {bytes} bytes more: free some, nothing is lost meanwhile")]
+    #[error("{file}: not enough disk space for {bytes} more bytes: free some space; no data is lost")]
     NoSpace {
         /// The file that could not be made.
         file: String,
@@ -34,7 +34,7 @@ pub enum LogError {
         bytes: u64,
     },
     /// Another process uses this folder.
-    #[error("{folder} is in use by another process{by}: stop that one, or choose another data folder")]
+    #[error("{folder} is in use by another process{by}: stop that process, or choose another data directory")]
     InUse {
         /// The data folder.
         folder: String,
@@ -46,7 +46,7 @@ pub enum LogError {
     Damaged(Damage),
     /// The file belongs to another cluster.
     #[error(
-        "{file} belongs to cluster {found:016x}, this is cluster {expected:016x}: point the member at its own data folder"
+        "{file} belongs to cluster {found:016x}, this is cluster {expected:016x}: point the member at its own data directory"
     )]
     WrongCluster {
         /// The file.
@@ -58,7 +58,7 @@ pub enum LogError {
     },
     /// The file belongs to another member of the cluster.
     #[error(
-        "{file} belongs to member {found:x}, this is member {expected:x}: point the member at its own data folder"
+        "{file} belongs to member {found:x}, this is member {expected:x}: point the member at its own data directory"
     )]
     WrongNode {
         /// The file.
@@ -70,7 +70,7 @@ pub enum LogError {
     },
     /// A later version of this program wrote the file.
     #[error(
-        "{file} has format version {found}, this program knows up to {known}: start the newer program that wrote it"
+        "{file} has format version {found}, but this release supports up to {known}: start the newer release that wrote it"
     )]
     NewerFormat {
         /// The file.
@@ -82,7 +82,7 @@ pub enum LogError {
     },
     /// The name of a file and the number in its header differ.
     #[error(
-        "{file} says inside that it is number {found}: it was renamed or copied over; give it its own name again"
+        "{file} has number {found} in its header: it was renamed or overwritten; restore its original name"
     )]
     Misnamed {
         /// The file.
@@ -91,7 +91,7 @@ pub enum LogError {
         found: u64,
     },
     /// A file's name is taken by something that is not a regular file.
-    #[error("{file} is {what}, not a regular file: put the file back, or restore the folder from a copy")]
+    #[error("{file} is {what}, not a regular file: put the file back, or restore the directory from a copy")]
     NotAFile {
         /// The name.
         file: String,
@@ -100,7 +100,7 @@ pub enum LogError {
     },
     /// A segment of the log is missing.
     #[error(
-        "{file} is missing, though the log goes on without it: put it back; without it acknowledged records are lost, and the member must be removed from the cluster and added anew"
+        "{file} is missing from the middle of the log: put it back; otherwise acknowledged records are lost, and the member must be removed from the cluster and added again"
     )]
     MissingSegment {
         /// The segment's name.
@@ -108,7 +108,7 @@ pub enum LogError {
     },
     /// The snapshot that the log refers to is missing.
     #[error(
-        "{file} is missing, though the log rests on it{others}: put it back, or remove the member from the cluster and add it anew"
+        "{file} is missing, but the log depends on it{others}: put it back, or remove the member from the cluster and add it again"
     )]
     MissingSnapshot {
         /// The snapshot's name.
@@ -118,7 +118,7 @@ pub enum LogError {
     },
     /// There are snapshots but no log.
     #[error(
-        "{folder} holds {snapshot} but no log: a snapshot newer than the log proves that log files were lost; put them back, or remove the member from the cluster and add it anew with an empty folder"
+        "{folder} holds {snapshot} but no log: a snapshot newer than the log proves that log files were lost; put them back, or remove the member from the cluster and add it again with an empty data directory"
     )]
     MissingLog {
         /// The data folder.
@@ -137,9 +137,7 @@ pub enum LogError {
         max: u64,
     },
     /// A received snapshot is not what its sender announced.
-    #[error(
-        "snapshot {at:?} as received is not what was sent: {what}; it was thrown away and can be sent again"
-    )]
+    #[error("snapshot {at:?} was damaged in transit: {what}; it was discarded and can be sent again")]
     NotAsSent {
         /// The snapshot's index.
         at: Index,
@@ -148,8 +146,8 @@ pub enum LogError {
     },
 }
 
-const DAMAGE_ADVICE: &str = "what is there no longer tells all that this member promised, so it must not go on \
-    with it: put the file back from a copy, or remove the member from the cluster and add it anew with an empty folder";
+const DAMAGE_ADVICE: &str = "acknowledged records may be lost, so this member must not continue: restore the file from a copy, or \
+ remove the member from the cluster and add it again with an empty data directory";
 
 /// A place where acknowledged bytes have changed.
 #[derive(Clone, Debug, PartialEq, Eq)]

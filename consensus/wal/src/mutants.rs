@@ -6,22 +6,22 @@ synod_core::thread_mutants! {
     LogConfirmsUnsynced,
     /// Tries a failed sync again and believes the second answer (fsyncgate).
     LogRetriesSync,
-    /// Makes and renames files without syncing the folder (RocksDB 10573).
+    /// Creates and renames files without syncing the directory (RocksDB 10573).
     LogForgetsFolder,
     /// Gives a segment its name before its checkpoint is synced.
     LogRenamesUnsynced,
-    /// Takes damage in the middle of the log for a torn end, and drops what follows.
+    /// Mistakes damage in the middle of the log for a torn end, and drops what follows.
     LogDamageIsTorn,
-    /// Takes zeros over the synced end of the log for its end, although the file `applied` proves otherwise.
+    /// Mistakes zeros over the synced end of the log for its end, although the file `applied` proves otherwise.
     LogTrustsZeroedEnd,
-    /// Takes a torn end for damage, and refuses to open.
+    /// Mistakes a torn end for damage, and refuses to open.
     LogTornIsDamage,
     /// Believes a batch whose checksum does not match.
     LogChecksNoSums,
     /// A checkpoint removes the older segments before the new one has its name (etcd 18055).
     LogRemovesFirst,
-    /// A checkpoint takes the place of what was written while its snapshot was.
+    /// A checkpoint overwrites records written while its snapshot was being saved.
     LogCutsTooFar,
-    /// A checkpoint removes the snapshot that it stands on, too.
+    /// A checkpoint removes the snapshot that it depends on.
     LogRemovesItsSnapshot,
 }

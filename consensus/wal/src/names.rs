@@ -61,7 +61,7 @@ pub(crate) fn sort_out(entries: &[Entry], path: impl Fn(&str) -> String) -> Resu
         }
         let what = match entry.kind {
             EntryKind::File => continue,
-            EntryKind::Folder => "a folder",
+            EntryKind::Folder => "a directory",
             EntryKind::Link => "a symbolic link",
             EntryKind::Special => "a pipe, a socket or a device",
         };

@@ -48,27 +48,28 @@ impl RealDisk {
         };
         let existed = folder.exists();
         if existed && !folder.is_dir() {
-            return Err(LogError::NotAFile { file: shown, what: "not a folder" });
+            return Err(LogError::NotAFile { file: shown, what: "not a directory" });
         }
         if !existed {
             fs::DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
                 .create(&folder)
-                .map_err(failed("making the data folder"))?;
+                .map_err(failed("creating the data directory"))?;
             // The folder's own name must be durable, too.
             let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty());
             File::open(parent.unwrap_or(Path::new(".")))
                 .and_then(|parent| parent.sync_all())
-                .map_err(failed("syncing the folder above"))?;
+                .map_err(failed("syncing the parent directory"))?;
         }
-        let handle = File::open(&folder).map_err(failed("opening the data folder"))?;
+        let handle = File::open(&folder).map_err(failed("opening the data directory"))?;
         let lock = lock(&folder, &shown)?;
         let mode =
-            handle.metadata().map_err(failed("looking at the data folder"))?.permissions().mode() & 0o777;
+            handle.metadata().map_err(failed("inspecting the data directory"))?.permissions().mode() & 0o777;
         let mut warnings = Vec::new();
         if mode & 0o077 != 0 {
-            warnings.push(format!("{shown} has mode {mode:04o}: others may look into it; 0700 is advised"));
+            warnings
+                .push(format!("{shown} has mode {mode:04o}: other users can access it; 0700 is recommended"));
         }
         Ok(RealDisk { folder, log: None, handle, _lock: lock, warnings })
     }
@@ -83,7 +84,7 @@ impl RealDisk {
         let folder = folder.into();
         if let Some(segment) = entries.iter().find(|entry| is_segment(&entry.name)) {
             let why = io::Error::other(format!(
-                "the log is in the data folder: move its files (log-*) to {} before the start",
+                "the log is in the data directory: move its files (log-*) to {} before starting",
                 folder.display()
             ));
             return Err(LogError::io("opening", self.path(&segment.name), why));

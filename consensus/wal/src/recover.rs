@@ -121,7 +121,7 @@ pub(crate) fn recover(
 ) -> Result<OpenedLog, LogError> {
     let folder = disk.path("");
     let entries =
-        disk.list().map_err(|error| LogError::io("listing the data folder", folder.clone(), error))?;
+        disk.list().map_err(|error| LogError::io("listing the data directory", folder.clone(), error))?;
     let contents = names::sort_out(&entries, |name| disk.path(name))?;
     if contents.segments.is_empty() {
         if let Some(newest) = contents.snapshots.last() {
@@ -161,7 +161,7 @@ pub(crate) fn recover(
     if next > NUMBER_MAX / 2 {
         // Far below the largest possible number, so that additions elsewhere cannot overflow.
         let file = disk.path(&names::segment(*segments.last().unwrap_or(&0)));
-        let what = format!("it claims to hold record {next}, which no log ever reaches");
+        let what = format!("it claims to hold record {next}, which is out of range");
         let damage = Damage { file, offset: 0, from_sequence: 0, to_sequence: None, what };
         return Err(LogError::Damaged(damage));
     }
@@ -194,7 +194,7 @@ fn open_snapshot(
     if contents.snapshots.binary_search(&at).is_err() {
         let others: Vec<String> = contents.snapshots.iter().map(|at| names::snapshot(*at)).collect();
         let others =
-            if others.is_empty() { String::new() } else { format!(" (there is {})", others.join(", ")) };
+            if others.is_empty() { String::new() } else { format!(" (found {})", others.join(", ")) };
         return Err(LogError::MissingSnapshot { file: disk.path(&names::snapshot(at)), others });
     }
     SnapshotFile::open(disk, identity.cluster, at)
@@ -261,7 +261,7 @@ impl<'a> Reader<'a> {
             move |error| LogError::io(action, path, error)
         };
         let file = self.disk.open(&name).map_err(failed("opening"))?;
-        let length = file.length().map_err(failed("asking for the length"))?;
+        let length = file.length().map_err(failed("reading the length"))?;
         // A file is renamed only when its header is durable, so a header cannot be torn.
         let rotten = |what: String| {
             let (file, from_sequence) = (path.clone(), 0);
@@ -292,7 +292,7 @@ impl<'a> Reader<'a> {
             return Err(LogError::Misnamed { file: path, found: header.number });
         }
         if header.number > NUMBER_MAX || header.first > NUMBER_MAX {
-            return Err(rotten("it claims a number that no log ever reaches".to_owned()));
+            return Err(rotten("its number is out of range".to_owned()));
         }
         if length > header.capacity {
             let (made, whole) =
@@ -301,7 +301,7 @@ impl<'a> Reader<'a> {
             let is_end = is_last && window.is_zero_from(made as usize).map_err(failed("reading"))?;
             self.buffer = window.into_buffer();
             if !is_end {
-                let what = format!("it has {length} bytes, and was made with {}", header.capacity);
+                let what = format!("it has {length} bytes, but was created with {}", header.capacity);
                 let damage = Damage { file: path, offset: made, from_sequence: 0, to_sequence: None, what };
                 return Err(LogError::Damaged(damage));
             }
@@ -405,8 +405,8 @@ impl<'a> Reader<'a> {
             let Some((found_at, found)) = found else { return Ok(at) };
             if found.records.first > self.expected || (at as u64) < header.batches_at() {
                 let what = format!(
-                    "it does not match its checksum, and what was written later, at offset {found_at}, proves \
-                     that it did once"
+                    "it does not match its checksum, and a later write at offset {found_at} proves that \
+                     it was once complete"
                 );
                 self.damaged(path, at, Some(found.records.first), what)?;
                 self.expected = found.records.first;
@@ -465,7 +465,7 @@ impl<'a> Reader<'a> {
                     )
                 } else {
                     format!(
-                        "it does not match its checksum, and {next}, written later, proves that it did once"
+                        "it does not match its checksum, and the later segment {next} proves that it was once complete"
                     )
                 };
                 self.damaged(path, at, Some(first), what)?;
@@ -475,8 +475,8 @@ impl<'a> Reader<'a> {
         }
         if (length as u64) < header.capacity && length - at.max(data_end) < PAGE_BYTES {
             let what = format!(
-                "it has {length} bytes, and the last segment of a log has {}: it was cut off, or the segments behind \
-                 it are gone",
+                "it has {length} bytes, but the last segment of a log has {}: it was truncated, or later \
+                 segments are missing",
                 header.capacity
             );
             return self.damaged(path, at, None, what);
@@ -486,7 +486,7 @@ impl<'a> Reader<'a> {
         }
         if let Some((found, belongs)) = find_misplaced(bytes, at..data_end, header.salt()) {
             let what = format!(
-                "what was written to offset {belongs} of it is at offset {found}: the disk wrote it to the wrong place"
+                "data written to offset {belongs} is at offset {found}: the disk wrote it to the wrong place"
             );
             return self.damaged(path, at, None, what);
         }
@@ -494,12 +494,12 @@ impl<'a> Reader<'a> {
             let bytes = (data_end - at) as u64;
             self.recovery.torn = Some(TornTail { file: path.to_owned(), offset: at as u64, bytes });
             self.recovery.warnings.push(format!(
-                "{path}: the last write, {bytes} bytes at offset {at}, had not finished when the member stopped; \
-                 nothing of it was acknowledged, and it is dropped"
+                "{path}: the last write, {bytes} bytes at offset {at}, had not finished when the member \
+                 stopped; none of it was acknowledged, and it is dropped"
             ));
             return Ok(());
         }
-        let what = "it does not match its checksum, and nothing is missing as if a write had been cut off";
+        let what = "it does not match its checksum, and the damage does not look like a torn write";
         self.damaged(path, at, None, what.to_owned())
     }
 

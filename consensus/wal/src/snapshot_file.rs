@@ -80,7 +80,7 @@ impl SnapshotFile {
             let path = path.clone();
             move |error| LogError::io(action, path, error)
         };
-        let length = file.length().map_err(failed("asking for the length"))?;
+        let length = file.length().map_err(failed("reading the length"))?;
         let least = (HEADER_BYTES + FOOTER_BYTES) as u64;
         if length < least {
             return Err(rotten(&path, 0, format!("it has {length} bytes, a snapshot has at least {least}")));
@@ -138,7 +138,7 @@ impl SnapshotFile {
             sum = crc32c::crc32c_append(sum, &cache.chunk);
         }
         if sum != self.shared.sum {
-            return Err(rotten(&self.shared.path, 0, "the whole does not match its checksum".to_owned()));
+            return Err(rotten(&self.shared.path, 0, "the file does not match its checksum".to_owned()));
         }
         Ok(())
     }
@@ -241,13 +241,13 @@ fn check_header(header: &[u8; HEADER_BYTES], path: &str, cluster: u64, at: Index
 fn check_footer(footer: &[u8; FOOTER_BYTES], salt: u32) -> Result<(u64, u32), &'static str> {
     let sum = crc32c::crc32c(&footer[..FOOTER_BYTES - SUM_BYTES]);
     if footer[..8] != *END_MAGIC {
-        return Err("it does not end like a snapshot: it was cut off");
+        return Err("it does not end like a snapshot: it was truncated");
     }
     if sum.to_le_bytes() != footer[FOOTER_BYTES - SUM_BYTES..] {
         return Err("the end does not match its checksum");
     }
     if salt.to_le_bytes() != footer[20..24] {
-        return Err("beginning and end belong to two snapshots");
+        return Err("its header and trailer belong to different snapshots");
     }
     let bytes = u64::from_le_bytes(number(footer, 8));
     if bytes > SNAPSHOT_BYTES_MAX {

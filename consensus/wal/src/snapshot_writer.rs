@@ -137,7 +137,7 @@ impl SnapshotWriter {
         self.name.clear();
         self.disk
             .sync_dir()
-            .map_err(|error| LogError::io("syncing the folder of", self.disk.path(&name), error))?;
+            .map_err(|error| LogError::io("syncing the directory of", self.disk.path(&name), error))?;
         SnapshotFile::open(&self.disk, self.cluster, self.at)
     }
 

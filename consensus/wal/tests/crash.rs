@@ -231,7 +231,7 @@ fn a_full_disk_is_waited_out() {
         for _ in 0..20 {
             member.append(4).expect("memory is not full");
             if let Err(error) = member.sync() {
-                assert!(error.to_string().contains("no room"), "{error}");
+                assert!(error.to_string().contains("not enough disk space"), "{error}");
                 refused += 1;
             }
         }

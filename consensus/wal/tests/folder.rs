@@ -180,19 +180,24 @@ fn something_else_stands_in_a_files_place() {
         assert!(message(&folder).contains("does not begin like"), "{}", message(&folder));
         for other in files.iter().filter(|other| *other != name && other[..4] == name[..4]) {
             fs::copy(folder.join(other), &path).expect("both are files");
-            assert!(message(&folder).contains("says inside that it is number"), "{}", message(&folder));
+            assert!(message(&folder).contains("in its header"), "{}", message(&folder));
         }
         fs::rename(&kept, &path).expect("back to where it was");
         assert_eq!(row(&open(&folder).expect("whole again").1), 60);
     }
 }
 
-/// An unreadable file gives an error that says so (root may read everything, so the test is skipped there).
+/// An unreadable file gives an error that says so.
 #[test]
 fn a_file_without_permission() {
     let (_temporary, folder) = folder();
-    if rustix::process::geteuid().is_root() {
-        return;
+    // Root can read files of any mode, unless this thread gives up its capabilities.
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
+        let sets = capabilities(None).expect("this thread's capabilities");
+        set_capabilities(None, CapabilitySets { effective: CapabilitySet::empty(), ..sets })
+            .expect("dropped");
     }
     let name = names(&folder).into_iter().rfind(|name| name.starts_with("log-")).expect("a log");
     fs::set_permissions(folder.join(&name), fs::Permissions::from_mode(0o000)).expect("it is ours");
@@ -216,7 +221,7 @@ fn a_newer_format_is_refused() {
         bytes[header - 4..header].copy_from_slice(&sum.to_le_bytes());
         fs::write(folder.join(&name), &bytes).expect("it is ours");
         let error = message(&folder);
-        let expected = format!("has format version {}, this program knows up to {newest}", newest + 1);
+        let expected = format!("has format version {}, but this release supports up to {newest}", newest + 1);
         assert!(error.contains(&expected), "{error}");
         fs::write(folder.join(&name), original).expect("it is ours");
     }
@@ -243,9 +248,9 @@ fn a_folder_that_is_none() {
     let temporary = tempfile::tempdir().expect("a place for files");
     let file = temporary.path().join("file");
     fs::write(&file, b"x").expect("there is room");
-    assert!(message(&file).contains("is not a folder"), "{}", message(&file));
+    assert!(message(&file).contains("is not a directory"), "{}", message(&file));
     assert!(
-        message(&file.join("below")).contains("making the data folder failed"),
+        message(&file.join("below")).contains("creating the data directory failed"),
         "{}",
         message(&file.join("below"))
     );

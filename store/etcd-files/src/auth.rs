@@ -22,7 +22,7 @@ const ROOT: &str = "root";
 /// bcrypt's cost where etcd is not told otherwise.
 const BCRYPT_COST: u32 = 10;
 
-/// bcrypt looks at no more, a final zero included.
+/// Bytes of a password that bcrypt uses, including a final zero.
 const PASSWORD_BYTES_MAX: usize = 72;
 
 /// What makes equal passwords have different hashes.

@@ -107,8 +107,8 @@ impl Folder {
     /// What is missing or damaged, with file and place.
     pub fn read(&self, until: Until) -> Result<Holding, Error> {
         let Some(log) = Log::find(&self.wal)? else {
-            let what = "the log of this member is missing: with --wal-dir it lies elsewhere; the storage file alone, `member/snap/db`, can be \
-                        restored like a snapshot with --skip-hash-check";
+            let what = "the log of this member is missing: with --wal-dir it is elsewhere; the storage file alone, \
+             `member/snap/db`, can be restored like a snapshot with --skip-hash-check";
             return Err(Error::unfit(what).within(&self.wal));
         };
         let Known { metadata, state, saved } = Known::read(&log)?;
@@ -151,7 +151,7 @@ impl Folder {
         let newer = self.snap.join(format!("{:016x}.snap.db", saved.index));
         if !newer.is_file() {
             let what = format!(
-                "it does not contain entry {}, with which the log begins, and {} is not there either",
+                "it does not contain entry {}, the first in the log, and {} does not exist either",
                 saved.index,
                 newer.display()
             );
@@ -185,7 +185,7 @@ impl Known {
         log.read(None, |said| {
             match said {
                 Said::Metadata(it) if metadata.as_ref().is_some_and(|before| *before != it) => {
-                    return Err(Error::unfit("from here on it is another member's log"));
+                    return Err(Error::unfit("the rest is another member's log"));
                 }
                 Said::Metadata(it) => metadata = Some(it),
                 Said::State(it) => known.state = it,
@@ -213,7 +213,7 @@ fn entries_after(log: &Log, base: u64) -> Result<Vec<Entry>, Error> {
         let place = entry.index - base - 1;
         if place > entries.len() as u64 {
             let expected = base + 1 + entries.len() as u64;
-            return Err(Error::unfit(format!("entry {} comes where {expected} should", entry.index)));
+            return Err(Error::unfit(format!("found entry {} where {expected} was expected", entry.index)));
         }
         entries.truncate(place as usize);
         entries.push(entry);

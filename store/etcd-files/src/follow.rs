@@ -103,7 +103,9 @@ impl Follower {
             }
             let applied = self.store.import_revision(&Txn { success: steps, ..Txn::default() });
             if applied.is_err() || revision != self.store.revision() {
-                return Err(Error::unfit(format!("the write of revision {revision} does not fit the copy")));
+                return Err(Error::unfit(format!(
+                    "the write of revision {revision} does not apply to the copy"
+                )));
             }
         }
         Ok(())

@@ -59,7 +59,7 @@ pub fn open_file(file: File, hash: Hash) -> Result<Db, Error> {
     // etcd holds this lock as long as it runs. Where files cannot be locked, nothing is known.
     if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
         return Err(Error::unfit(
-            "a running etcd writes to this file: stop it first, or let it save a snapshot (`etcdctl snapshot save`)",
+            "a running etcd writes to this file: stop it first, or save a snapshot (`etcdctl snapshot save`)",
         ));
     }
     let length = file.metadata()?.len();
@@ -79,8 +79,8 @@ pub fn open_source(source: Arc<dyn SnapshotSource>, length: u64, hash: Hash) -> 
     }
     if !has_hash {
         return Err(Error::unfit(
-            "the snapshot has no hash at its end: it was not saved whole, or was copied out of a data folder (then --skip-hash-check \
-             reads it)",
+            "the snapshot has no hash at its end: it is incomplete, or was copied from a data directory \
+             (then use --skip-hash-check)",
         ));
     }
     let mut written = [0; HASH_BYTES as usize];
@@ -146,11 +146,10 @@ pub fn status(db: &Db) -> Result<Status, Error> {
             return Ok(());
         }
         let wrong = |what: &str| Error::entry(bucket, &entry.key, what);
-        let (main, _, tombstone) =
-            schema::revision_of(&entry.key).ok_or_else(|| wrong("this is no revision"))?;
+        let (main, _, tombstone) = schema::revision_of(&entry.key).ok_or_else(|| wrong("not a revision"))?;
         status.revision = main;
         let pair = schema::pair_of(&entry.value).map_err(|error| wrong(&error.to_string()))?;
-        let key = KeyValue::parse(&pair).ok_or_else(|| wrong("its value is no pair"))?.key;
+        let key = KeyValue::parse(&pair).ok_or_else(|| wrong("its value is not a key-value pair"))?.key;
         if tombstone {
             keys.remove(key);
         } else if !keys.contains(key) {

@@ -29,7 +29,7 @@ const SNAPSHOT: i64 = 5;
 const SECTOR_BYTES: usize = 512;
 const LENGTH_BYTES: usize = 8;
 
-/// No request is larger, so no record is.
+/// The largest record: no request is larger.
 const RECORD_BYTES_MAX: u64 = 2 << 30;
 
 /// What the log says at one place.
@@ -94,7 +94,7 @@ impl Log {
                 self.files.iter().rposition(|segment| segment.first <= index).ok_or_else(|| {
                     let first = &self.files[0];
                     let what = format!(
-                        "the log begins with entry {}, and what comes after {index} is needed",
+                        "the log begins with entry {}, but the entries after {index} are needed",
                         first.first
                     );
                     Error::unfit(what).within(&first.path)
@@ -159,7 +159,7 @@ fn read_file(
         let record = match Record::decode(frame.slice(..bytes as usize)) {
             Ok(record) => record,
             Err(_) if is_torn() => return Ok(()),
-            Err(error) => return Err(wrong(format!("this is no record: {error}"))),
+            Err(error) => return Err(wrong(format!("not a record: {error}"))),
         };
         if record.kind == CRC {
             if *crc != 0 && *crc != record.crc {
@@ -182,9 +182,9 @@ fn read_file(
                 ENTRY => Message::decode(record.data).map(Said::Entry),
                 STATE => Message::decode(record.data).map(Said::State),
                 SNAPSHOT => Message::decode(record.data).map(Said::Snapshot),
-                other => return Err(wrong(format!("a record of the unknown kind {other}"))),
+                other => return Err(wrong(format!("a record of unknown kind {other}"))),
             };
-            let said = said.map_err(|error| wrong(format!("a record's data are garbled: {error}")))?;
+            let said = said.map_err(|error| wrong(format!("a record's data is corrupt: {error}")))?;
             each(said).map_err(|error| match error {
                 Error::Unfit(what) => wrong(what),
                 other => other,

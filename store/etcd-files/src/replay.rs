@@ -24,7 +24,7 @@ const REMOVE_NODE: i32 = 1;
 const UPDATE_NODE: i32 = 2;
 const ADD_LEARNER: i32 = 3;
 
-/// No lease is shorter, with etcd's usual timing: one and a half election timeouts, in whole seconds.
+/// The shortest lease with etcd's default timing: one and a half election timeouts, in whole seconds.
 const LEASE_TTL_MIN: i64 = 2;
 
 /// A member's state between two entries of its log.
@@ -70,7 +70,7 @@ impl Replay {
                     ConfChange::decode(entry.data.clone()).map_err(|error| wrong(error.to_string()))?;
                 self.apply_change(&change).map_err(|error| wrong(error.to_string()))?;
             }
-            other => return Err(wrong(format!("it is of the unknown kind {other}"))),
+            other => return Err(wrong(format!("it is of unknown kind {other}"))),
         }
         (self.contents.index, self.contents.term) = (entry.index, entry.term);
         Ok(())

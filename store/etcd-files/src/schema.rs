@@ -141,7 +141,7 @@ pub(crate) fn read(
         if bucket != KEY.as_bytes() {
             return contents.take(bucket, entry);
         }
-        let (main, sub, tombstone) = revision_of(&entry.key).ok_or_else(|| wrong("this is no revision"))?;
+        let (main, sub, tombstone) = revision_of(&entry.key).ok_or_else(|| wrong("not a revision"))?;
         contents.revision = contents.revision.max(main);
         // `--bump-revision` leaves an empty value behind, which counts as a revision and is no key.
         if entry.value.is_empty() {
@@ -167,20 +167,19 @@ impl Contents {
         let Entry { key, value, .. } = entry;
         let wrong = |what: &str| Error::entry(bucket, key, what);
         let garbled = |error: prost::DecodeError| wrong(&error.to_string());
-        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).map_err(|_| wrong("this is no UTF-8"));
+        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).map_err(|_| wrong("not UTF-8"));
         let number = || {
             <[u8; 8]>::try_from(&value[..])
                 .map(u64::from_be_bytes)
-                .map_err(|_| wrong("its value is no number"))
+                .map_err(|_| wrong("its value is not a number"))
         };
-        let member =
-            || text(key).and_then(|id| u64::from_str_radix(&id, 16).map_err(|_| wrong("this is no id")));
+        let member = || text(key).and_then(|id| u64::from_str_radix(&id, 16).map_err(|_| wrong("not an ID")));
         match (bucket, &key[..]) {
             (b"meta", b"consistent_index") => self.index = number()?,
             (b"meta", b"term") => self.term = number()?,
             (b"meta", b"storageVersion") => self.storage_version = text(value)?,
             (b"meta", b"scheduledCompactRev" | b"finishedCompactRev") => {
-                let (main, ..) = revision_of(value).ok_or_else(|| wrong("its value is no revision"))?;
+                let (main, ..) = revision_of(value).ok_or_else(|| wrong("its value is not a revision"))?;
                 self.compacted = self.compacted.max(main);
             }
             (b"cluster", b"clusterVersion") => self.cluster_version = text(value)?,

@@ -62,20 +62,20 @@ fn pages_that_mislead_are_named() {
     let number = |page: usize| (page as u64).to_le_bytes();
     let second = good[branch * PAGE + 40..][..8].to_vec();
     for (wrong, expected) in [
-        (edit(branch, 24, &number(branch)), format!("page {branch}: it is referred to twice")),
-        (edit(branch, 24, &second), "it is referred to twice".to_owned()),
+        (edit(branch, 24, &number(branch)), format!("page {branch}: it is referenced twice")),
+        (edit(branch, 24, &second), "it is referenced twice".to_owned()),
         (
             edit(branch, 24, &number(1 << 40)),
-            format!("page {}: it is referred to, and the file has", 1u64 << 40),
+            format!("page {}: it is referenced, but the file has", 1u64 << 40),
         ),
-        (edit(branch, 24, &number(0)), "page 0: it is referred to twice".to_owned()),
+        (edit(branch, 24, &number(0)), "page 0: it is referenced twice".to_owned()),
         (edit(leaf, 10, &[0xff, 0xff]), format!("page {leaf}: 65535 elements")),
-        (edit(leaf, 12, &[0xff; 4]), format!("page {leaf}: it goes on for 4294967295 pages")),
-        (edit(leaf, 0, &[9]), format!("page {leaf}: it calls itself another page")),
+        (edit(leaf, 12, &[0xff; 4]), format!("page {leaf}: it continues for 4294967295 pages")),
+        (edit(leaf, 0, &[9]), format!("page {leaf}: its header has another page's number")),
         (edit(leaf, 8, &[4]), format!("page {leaf}: it should be a branch or a leaf")),
         (edit(leaf, 20, &[0xff; 4]), format!("page {leaf}: an element reaches beyond its end")),
         (edit(leaf, 24, &[0; 4]), format!("page {leaf}: an element without a key")),
-        (edit(2, 10, &[1]), "page 0: it is referred to twice".to_owned()),
+        (edit(2, 10, &[1]), "page 0: it is referenced twice".to_owned()),
     ] {
         assert!(wrong.contains(&expected), "{wrong}\nexpected: {expected}");
     }
@@ -91,7 +91,7 @@ fn one_meta_page_is_enough() {
         assert_eq!(read(&bytes).is_ok(), broken.len() == 1, "{broken:?}");
     }
     let other = read(&Bytes::from(vec![b'x'; 10_000])).expect_err("it is something else").to_string();
-    assert!(other.contains("no storage file of etcd"), "{other}");
+    assert!(other.contains("not an etcd storage file"), "{other}");
 }
 
 fn copy(from: &Path, to: &Path) {

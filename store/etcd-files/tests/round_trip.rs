@@ -127,5 +127,5 @@ fn the_hash_is_checked() {
     open(&bytes, Hash::Skipped).expect("it is not looked at");
     let cut =
         open(&bytes[..length / 2 / 4096 * 4096 + 32], Hash::Checked).expect_err("half of it is missing");
-    assert!(cut.contains("cut off"), "{cut}");
+    assert!(cut.contains("truncated"), "{cut}");
 }

@@ -167,7 +167,7 @@ impl Contract {
             Level::Causal => ("causal reads", offer.causal),
             Level::Eventual => ("eventual reads", Cell::Yes),
         };
-        let revisions = ("revisions that mean the same everywhere", offer.revisions);
+        let revisions = ("cluster-wide revisions", offer.revisions);
         match call {
             Call::Read => read,
             Call::ReadAt => worse(read, revisions),
@@ -175,7 +175,7 @@ impl Contract {
             Call::ReadBounded => ("a bound on staleness", offer.linearizable),
             Call::Write => ("writes", offer.writes),
             Call::WriteLeased => worse(("writes", offer.writes), ("leases", offer.leases)),
-            Call::Group => ("several writes as one step", offer.groups),
+            Call::Group => ("atomic multi-key writes", offer.groups),
             Call::Compare => ("comparisons in transactions", offer.compares),
             Call::Compact | Call::WatchFrom | Call::HashKv => revisions,
             Call::Lease => ("leases", offer.leases),
@@ -183,8 +183,8 @@ impl Contract {
                 let compares = ("comparisons in transactions", offer.compares);
                 worse(compares, worse(("leases", offer.leases), ("linearizable reads", offer.linearizable)))
             }
-            Call::Reconfigure => ("changes of the members", offer.reconfigure),
-            Call::Transfer => ("a leader that can be moved", offer.transfer),
+            Call::Reconfigure => ("membership changes", offer.reconfigure),
+            Call::Transfer => ("leadership transfer", offer.transfer),
             Call::Alarm => ("alarms", offer.alarms),
             Call::Users => ("users and roles", offer.users),
             Call::Watch | Call::Members | Call::Local => ("this", Cell::Yes),

@@ -51,10 +51,10 @@ impl From<Failure> for Status {
             Failure::Unsupported(what) => Status::new(Code::FailedPrecondition, what),
             Failure::Behind => Status::new(
                 Code::Unavailable,
-                "synod: this replica has not come as far as the session in time; ask another one, or again later",
+                "synod: this replica did not catch up with the session in time; try another member, or retry later",
             ),
             Failure::BadPlace(why) => {
-                let sentence = format!("synod: synod-session is not a token of this service: {why}");
+                let sentence = format!("synod: synod-session is not a valid token: {why}");
                 Status::new(Code::InvalidArgument, sentence)
             }
             Failure::NoAgreement(sentence) => Status::new(Code::Unavailable, sentence),

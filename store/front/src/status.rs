@@ -176,8 +176,8 @@ statuses! {
     not_elected Unknown "election: not leader";
     nobody_elected Unknown "election: no leader";
     leader_missing Unknown "\"leader\" field must be provided";
-    not_begun Unavailable "synod: too much waits for clients that do not read, and for this one among them; the call was not begun";
-    not_taken Unavailable "synod: too much waits for clients that do not read; this answer was dropped";
+    not_begun Unavailable "synod: too much response data is unread, including this client's; the call was not started";
+    not_taken Unavailable "synod: too much response data is unread; this response was dropped";
     unhealthy Unavailable "etcdserver: unhealthy cluster";
     answer_too_large ResourceExhausted "grpc: trying to send message larger than max (2147483647)";
     login_failed InvalidArgument "etcdserver: authentication failed, invalid user ID or password";
@@ -231,11 +231,11 @@ impl From<OpError> for Status {
                 Status::new(Code::Unimplemented, "RangeStream does not support revision filters")
             }
             OpError::AlreadyDone => {
-                Status::new(Code::Unavailable, "synod: this request was carried out before, or is void")
+                Status::new(Code::Unavailable, "synod: this request was already executed, or has expired")
             }
             OpError::AnswerTooLarge => Status::new(
                 Code::ResourceExhausted,
-                "synod: the answer has more than 16 MiB: ask for less at a time",
+                "synod: the response exceeds 16 MiB: request less at a time",
             ),
             OpError::NeedsOneOrder(sentence) => Status::new(Code::FailedPrecondition, sentence),
             OpError::Malformed => Status::new(Code::Internal, "etcdserver: malformed command"),

@@ -66,10 +66,10 @@ pub enum OpError {
     UnknownCommand,
     /// A request that was carried out before, or is so far behind its client's later ones that it never will
     /// be.
-    #[error("synod: this request was carried out before, or is void")]
+    #[error("synod: this request was already executed, or has expired")]
     AlreadyDone,
     /// The reads of a request would return more than every replica is ready to keep.
-    #[error("synod: the answer has more than 16 MiB: ask for less at a time")]
+    #[error("synod: the response exceeds 16 MiB: request less at a time")]
     AnswerTooLarge,
     /// The request has no user name, or a new user's name is empty.
     #[error("etcdserver: user name is empty")]
@@ -118,7 +118,7 @@ pub enum OpError {
     RootRoleMissing,
     /// A proxy's request while authentication is enabled.
     #[error(
-        "synod: authentication is enabled, and a proxy cannot prove to several members who its client is: ask a member"
+        "synod: authentication is enabled, and a proxy cannot prove its client's identity to several members: connect to a member directly"
     )]
     Unnamed,
     /// The operation needs a total order of writes, which the protocol does not provide; the text says why.

@@ -63,7 +63,7 @@ impl View {
     }
 }
 
-/// So many hashes are kept, as in etcd.
+/// Hashes that are kept, as in etcd.
 const KEPT_MAX: usize = 10;
 
 /// The hashes of the revisions that were compacted last, each as it was before.

@@ -128,7 +128,7 @@ impl Builder {
     pub fn push(&mut self, written: &Written<'_>) -> io::Result<()> {
         let rev = Rev { main: written.main, sub: written.sub };
         let pair = KeyValue::parse(written.pair).filter(|pair| !pair.key.is_empty());
-        let pair = pair.ok_or_else(|| bad("a version that is no pair"))?;
+        let pair = pair.ok_or_else(|| bad("a version that is not a key-value pair"))?;
         if rev <= self.last || rev.main <= REVISION_FIRST || rev.main > REVISION_MAX {
             return Err(bad("a version out of order"));
         }
@@ -168,7 +168,7 @@ impl Builder {
         let mut leases = Leases::default();
         for (id, ttl, remaining) in rest.leases {
             if id == 0 || leases.get(id).is_some() {
-                return Err(bad("a lease without a name of its own"));
+                return Err(bad("a lease with a missing or duplicate ID"));
             }
             leases.insert(id, Lease { ttl, remaining, ..Lease::default() });
         }

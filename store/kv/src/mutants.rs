@@ -18,19 +18,19 @@ synod_core::thread_mutants! {
     WatchTellsTwice,
     /// A watcher that catches up misses the first revision of each further pass (etcd 17529).
     WatchSkips,
-    /// A watcher from a future revision hears of what comes before it (etcd 20221).
+    /// A watcher from a future revision receives earlier events (etcd 20221).
     WatchHearsThePast,
-    /// Progress is told to watchers that still lag (etcd 15220).
+    /// Progress is reported to watchers that still lag (etcd 15220).
     WatchProgressAhead,
-    /// A deletion at the compacted revision is not told (etcd 19179).
+    /// A deletion at the compacted revision is not reported (etcd 19179).
     WatchLosesDeletion,
-    /// A watcher hears nothing of what a restored snapshot brought.
+    /// A watcher misses the changes that a restored snapshot contains.
     WatchForgetsRestore,
-    /// A pass of catching up ends within a revision, and the rest of the revision is not told.
+    /// A pass of catching up ends within a revision, and the rest of the revision is not reported.
     WatchTearsRevisions,
-    /// A lease whose time is over is renewed all the same (etcd 20615).
+    /// An expired lease can still be renewed (etcd 20615).
     LeaseRenewsWhenOver,
-    /// A new leader takes leases to be half over.
+    /// A new leader halves the remaining time of leases.
     LeaseHalfOver,
     /// A revoked lease leaves its keys behind.
     LeaseLeavesKeys,

@@ -25,7 +25,7 @@ pub use crate::op::{ClientId, ClientRequest, Once};
 /// Clients of proxies whose requests are remembered; the least recently active one is dropped first.
 pub const CLIENTS_MAX: usize = 1024;
 
-/// Requests of one client that are remembered; beyond it the oldest numbers are void.
+/// Requests of one client that are remembered; beyond it the oldest numbers expire.
 pub const ABOVE_MAX: usize = 4096;
 
 /// The total size of one request's reads; more is refused, because every member keeps the reply for a while.

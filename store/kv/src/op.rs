@@ -21,7 +21,7 @@ pub const LEASE_TTL_MAX: i64 = 9_000_000_000;
 /// Transactions may be nested this deep; a deeper one is refused as having too many operations.
 pub const TXN_DEPTH_MAX: usize = 128;
 
-/// Compares and operations that one level of a transaction may have, unless the server is told otherwise.
+/// Compares and operations that one level of a transaction may have, by default.
 pub const TXN_OPS_MAX: usize = 128;
 
 /// The sort order of a range's results.
@@ -227,30 +227,7 @@ pub enum AlarmAction {
     Deactivate(Alarm),
 }
 
-/// The attributes that a member publishes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MemberAttributes {
-    /// Its name.
-    pub name: String,
-    /// Its client URLs.
-    pub client_urls: Vec<String>,
-    /// Its peer URLs.
-    pub peer_urls: Vec<String>,
-}
-
-impl MemberAttributes {
-    /// Whether the member has run: it publishes its client URLs at its first start.
-    #[must_use]
-    pub fn has_started(&self) -> bool {
-        !self.client_urls.is_empty()
-    }
-
-    /// Whether these mark a removed member. Empty attributes do, which every release can store.
-    #[must_use]
-    pub fn is_tombstone(&self) -> bool {
-        self.peer_urls.is_empty() && self.client_urls.is_empty()
-    }
-}
+pub use synod_core::MemberAttributes;
 
 /// A request that goes through the log.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use crate::arena::{Arena, At};
 use crate::op::Content;
 use crate::record::{KeyValue, KvList, put_varint, varint_len};
 
-/// A pair from this length on is shared: copying it would take longer than sending one part more.
+/// A pair of at least this length is shared: copying it would take longer than sending one more part.
 const SHARED_BYTES_MIN: usize = 32 << 10;
 
 /// Encoded pairs, each as an element of a RangeResponse.

@@ -342,7 +342,7 @@ impl Source<'_> {
     fn take(&mut self, length: usize) -> io::Result<&[u8]> {
         if self.here().len() < length {
             if length as u64 > self.remaining() {
-                return Err(bad("the end comes early"));
+                return Err(bad("it is truncated"));
             }
             self.fill(length)?;
         }
@@ -397,11 +397,11 @@ impl State {
         }
         let mut from = Source { snapshot, fetched: 0, crc: 0, buffer: Vec::new(), next: 0 };
         if from.take(MAGIC.len())? != MAGIC {
-            return Err(bad("not a store's"));
+            return Err(bad("not a store snapshot"));
         }
         let format = from.take(1)?[0];
         if ![FORMAT, FORMAT_CONVERGENT, FORMAT_WISHES, FORMAT_AUTH].contains(&format) {
-            return Err(bad("written in a form that this version does not know"));
+            return Err(bad("written in a format that this version does not know"));
         }
         let applied = Index(from.number("applied position")?);
         let revision = from.signed("revision")?;
@@ -415,7 +415,7 @@ impl State {
         if [FORMAT_WISHES, FORMAT_AUTH].contains(&format) {
             clients = Clients::decode_all(from.part("clients")?).map_err(|_| bad("clients"))?;
             if clients.is_empty() && format == FORMAT_WISHES {
-                return Err(bad("no clients where some were promised"));
+                return Err(bad("the client table is missing"));
             }
         }
         let mut auth = AuthState::default();
@@ -441,7 +441,7 @@ impl State {
         for _ in 0..from.count("leases")? {
             let id = from.signed("lease")?;
             if id == 0 || leases.get(id).is_some() {
-                return Err(bad("a lease without a name of its own"));
+                return Err(bad("a lease with a missing or duplicate ID"));
             }
             let (ttl, remaining) = (from.signed("lease length")?, from.signed("lease remaining")?);
             leases.insert(id, Lease { ttl, remaining, ..Lease::default() });
@@ -455,7 +455,7 @@ impl State {
         read_keys(&mut from, &mut view, &mut found, &mut leases)?;
         drop(found);
         if from.remaining() > 0 {
-            return Err(bad("bytes left over"));
+            return Err(bad("trailing bytes"));
         }
         let mut crc = [0; CHECKSUM_BYTES];
         snapshot.source.read_at(snapshot.bytes - CHECKSUM_BYTES as u64, &mut crc)?;
@@ -485,7 +485,7 @@ fn read_records(from: &mut Source<'_>, view: &mut View) -> io::Result<(Vec<Snaps
     let mut last = Rev::default();
     for _ in 0..from.count("records")? {
         let raw = from.record()?;
-        let (record, pair) = Record::parse_checked(raw).ok_or_else(|| bad("a record that cannot be"))?;
+        let (record, pair) = Record::parse_checked(raw).ok_or_else(|| bad("an invalid record"))?;
         let main = if record.tombstone { record.main() } else { pair.modified };
         let rev = Rev { main, sub: record.sub };
         if rev.main > view.revision || rev <= last {
@@ -531,7 +531,7 @@ fn read_keys(
             for _ in 0..versions {
                 let number = usize::try_from(from.number("number of a record")?).unwrap_or(usize::MAX);
                 let it = found.get_mut(number).filter(|it| it.state & TAKEN == 0);
-                it.ok_or_else(|| bad("a record that is not there, or twice"))?.state |= TAKEN;
+                it.ok_or_else(|| bad("a missing or duplicate record"))?.state |= TAKEN;
                 numbers.push(number);
             }
         }
@@ -569,7 +569,7 @@ fn read_slot<'a, 'b>(
         let record = arena.record(it.at);
         if let Some((before, earlier)) = head {
             if earlier.key() != record.key() || earlier.rev() >= record.rev() {
-                return Err(bad("versions that do not belong together"));
+                return Err(bad("inconsistent versions"));
             }
             older.push(Version { main: earlier.main(), at: before.at });
         }

@@ -13,7 +13,7 @@ pub fn of(served: &ServedProtocol, flags: &Chosen) -> Contract {
     if served.row.coordinator != Coordinator::Leader && !matches!(offer.leases, Cell::No(_)) {
         // Two members that cannot reach each other would both be coordinator.
         offer.leases =
-            Cell::No("no member alone keeps the time, so the end of a lease could overtake its renewal");
+            Cell::No("no single member keeps time, so a lease's expiry could overtake its renewal");
     }
     Contract { protocol: served.row.name, offer }
 }
@@ -45,7 +45,7 @@ const CALLS: [Shown; 19] = [
     shown(Call::WatchFrom, "watch from a revision", "Watch"),
     shown(Call::Lease, "leases", "LeaseGrant, LeaseRevoke, LeaseKeepAlive, LeaseTimeToLive, LeaseLeases"),
     shown(Call::Queue, "locks and elections", "Lock, Unlock, Campaign, Proclaim, Leader, Observe, Resign"),
-    shown(Call::Reconfigure, "change the members", "MemberAdd, MemberRemove, MemberUpdate, MemberPromote"),
+    shown(Call::Reconfigure, "change membership", "MemberAdd, MemberRemove, MemberUpdate, MemberPromote"),
     shown(Call::Members, "list the members", "MemberList"),
     shown(Call::Transfer, "move the leader", "MoveLeader"),
     shown(Call::Alarm, "alarms", "Alarm"),
@@ -58,7 +58,7 @@ const CALLS: [Shown; 19] = [
     shown(Call::HashKv, "compare replicas", "HashKV"),
     shown(
         Call::Local,
-        "look at one member",
+        "inspect one member",
         "Status, Defragment, Hash, Snapshot, Health, AuthStatus, Authenticate",
     ),
 ];
@@ -180,12 +180,13 @@ fn table(entry: &Entry, heading: &str, line: &dyn Fn(&[&str]) -> String) -> Stri
 }
 
 fn markdown(entries: &[Entry]) -> String {
-    let mut text = "# The contract\n\n\
-        What each protocol gives to clients, by call and consistency level (`synod-consistency`; without it a read is linearizable, and etcd's\n\
-        `serializable` is eventual). `no` is answered with FAILED_PRECONDITION and exactly the sentence below the table. Calls without levels have one\n\
-        cell. This file is printed by `synod contract --format markdown`, from the code that decides; a test holds the two together.\n\n\
-        The calls, by their gRPC methods:\n\n"
-        .to_owned();
+    let mut text =
+        "# The contract\n\nWhat each protocol guarantees to clients, by call and consistency level \
+     (`synod-consistency`; the default is linearizable, and etcd's\n`serializable` is eventual). A call \
+     marked `no` fails with FAILED_PRECONDITION and exactly the message below the table. Calls without \
+     levels have one\ncell. `synod contract --format markdown` generates this file from the code that \
+     enforces it; a test checks that the two agree.\n\nThe calls, by their gRPC methods:\n\n"
+            .to_owned();
     for shown in &CALLS {
         let _ = writeln!(text, "- {}: {}", shown.name, shown.methods);
     }

@@ -19,7 +19,7 @@ pub enum MemberError {
     Disk(String),
     /// A record of the log cannot be decoded by this version.
     #[error(
-        "record {number} of the log does not decode: {error}; it was written by another version or is damaged"
+        "log record {number} cannot be decoded: {error}; it is damaged or was written by another version"
     )]
     Record {
         /// The record's number since the last checkpoint.
@@ -29,12 +29,12 @@ pub enum MemberError {
     },
     /// The folder belongs to a member, but its log is missing.
     #[error(
-        "{0} has lost its log: a member without its memory must not vote. If the log is elsewhere, say so (--wal-dir); else remove the member from the cluster, and add it anew with an empty folder"
+        "{0} has lost its log: a member that has lost its data must not vote. If the log is elsewhere, set --wal-dir; otherwise remove the member from the cluster and add it again with an empty data directory"
     )]
     LostLog(String),
     /// The member was removed from the cluster.
     #[error(
-        "this member was removed from the cluster: its data is of no use any more; to come back it must be added anew, with an empty data folder"
+        "this member was removed from the cluster: its data can no longer be used; to rejoin, add it again with an empty data directory"
     )]
     Removed,
     /// The cluster to join is unreachable, or does not know this member.
@@ -50,7 +50,7 @@ pub enum MemberError {
     #[error("{0}")]
     Tls(synod_tls::TlsError),
     /// Listening on an address failed.
-    #[error("cannot listen at {address}: {source}")]
+    #[error("cannot listen on {address}: {source}")]
     Listen {
         /// The address.
         address: String,

@@ -10,9 +10,9 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use synod_core::Level;
 use synod_core::{Members, NodeId};
 use synod_front::values::Address;
-use synod_kv::level::Level;
 
 use crate::layout::Paths;
 
@@ -37,7 +37,7 @@ pub enum FolderError {
     },
     /// The file is damaged.
     #[error(
-        "{path} is damaged ({what}): restore it from a copy; it says which member this folder belongs to"
+        "{path} is damaged ({what}): restore it from a copy; it identifies the member that owns this directory"
     )]
     Damaged {
         /// The path.
@@ -147,7 +147,7 @@ impl Membership {
         fs::rename(&fresh, &self.paths.identity).map_err(fail("renaming"))?;
         File::open(&self.paths.state)
             .and_then(|folder| folder.sync_all())
-            .map_err(fail("syncing the folder of"))
+            .map_err(fail("syncing the directory of"))
     }
 
     fn text(&self) -> String {
@@ -205,9 +205,9 @@ fn parse(text: &str, paths: &Paths) -> Result<Membership, String> {
         .strip_suffix('\n')
         .and_then(|text| text.rsplit_once("\nsum "))
         .map(|(body, sum)| (format!("{body}\n"), sum))
-        .ok_or("the sum is missing")?;
+        .ok_or("the checksum is missing")?;
     if u32::from_str_radix(sum, 16) != Ok(crc32c::crc32c(body.as_bytes())) {
-        return Err("the sum does not match".to_owned());
+        return Err("the checksum does not match".to_owned());
     }
     let mut lines = body.lines();
     match lines.next() {

@@ -36,7 +36,7 @@ impl Membership {
         let protocol = settings.protocol.row.name;
         if found.protocol != protocol {
             return Err(FolderError::Mismatch(format!(
-                "{} was written by --protocol={}, not {protocol}: a cluster keeps its protocol; choose another --data-dir for another one",
+                "{} was written by --protocol={}, not {protocol}: a cluster cannot change its protocol; use another --data-dir for a new cluster",
                 settings.data_dir.display(),
                 found.protocol,
             )));
@@ -53,7 +53,7 @@ impl Membership {
         if let Some((_, name, _)) =
             self.founders.iter().find(|(id, name, _)| *id == self.member && *name != settings.name)
         {
-            all.push(format!("--name={}: the member was founded as {name}", settings.name));
+            all.push(format!("--name={}: the member was created as {name}", settings.name));
         }
         let known = |urls: &Vec<Address>| addresses.values().any(|known| known == urls);
         let mut advertised = said.advertised.clone();
@@ -61,7 +61,7 @@ impl Membership {
         let own = addresses.get(&self.member);
         if !advertised.is_empty() && own != Some(&advertised) {
             let own = own.cloned().unwrap_or_default();
-            all.push(format!("--initial-advertise-peer-urls={advertised:?}: the cluster knows {own:?} (`member update` changes it)"));
+            all.push(format!("--initial-advertise-peer-urls={advertised:?}: the cluster has {own:?} (change it with `member update`)"));
         }
         let listed = &said.cluster.members;
         if said.is_list_given
@@ -72,7 +72,7 @@ impl Membership {
         }
         if said.is_token_given && !self.joined && !self.was_founded_with(&said.cluster.token) {
             all.push(format!(
-                "--initial-cluster-token={}: the cluster was founded with another one",
+                "--initial-cluster-token={}: the cluster was created with a different token",
                 said.cluster.token
             ));
         }
@@ -136,12 +136,12 @@ pub(crate) fn make_folder(folder: &Path) -> Result<(), FolderError> {
     let fail = |action| move |source| FolderError::Io { path: folder.to_owned(), action, source };
     match fs::metadata(folder) {
         Ok(found) if !found.is_dir() => {
-            Err(FolderError::Mismatch(format!("--data-dir={}: this is not a folder", folder.display())))
+            Err(FolderError::Mismatch(format!("--data-dir={}: not a directory", folder.display())))
         }
         Ok(found) => {
             let mode = found.permissions().mode() & 0o777;
             if mode & 0o022 != 0 {
-                tracing::warn!(folder = %folder.display(), mode = format!("{mode:o}"), "others may write to the data folder: it should have mode 700");
+                tracing::warn!(folder = %folder.display(), mode = format!("{mode:o}"), "other users can write to the data directory: it should have mode 700");
             }
             Ok(())
         }
@@ -149,8 +149,8 @@ pub(crate) fn make_folder(folder: &Path) -> Result<(), FolderError> {
             .recursive(true)
             .mode(0o700)
             .create(folder)
-            .map_err(fail("making the data folder")),
-        Err(error) => Err(fail("looking at the data folder")(error)),
+            .map_err(fail("creating the data directory")),
+        Err(error) => Err(fail("inspecting the data directory")(error)),
     }
 }
 
@@ -197,14 +197,14 @@ mod tests {
         );
         let moved = "--initial-advertise-peer-urls=http://localhost:9";
         for (flags, what) in [
-            (&[TWO, "--initial-cluster-token=other"][..], "founded with another one"),
+            (&[TWO, "--initial-cluster-token=other"][..], "created with a different token"),
             (&["--name=c", "--initial-cluster=c=http://localhost:2380"], "founded as default"),
             (&["--initial-cluster=default=http://localhost:2380"], "the cluster has"),
             (
                 &[moved, "--initial-cluster=default=http://localhost:9,b=http://localhost:2480"],
-                "the cluster knows",
+                "the cluster has",
             ),
-            (&["--initial-cluster=nonsense"], "allowed is NAME="),
+            (&["--initial-cluster=nonsense"], "expected NAME="),
             (&["--initial-cluster=b=http://localhost:2480"], "couldn't find local name"),
             (&[TWO, moved], "the two must be the same"),
             (&["--initial-cluster-state=old"], "new or existing"),
@@ -242,6 +242,6 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("file");
         fs::write(&file, "x").expect("written");
-        assert!(make_folder(&file).expect_err("a file").to_string().contains("not a folder"));
+        assert!(make_folder(&file).expect_err("a file").to_string().contains("not a directory"));
     }
 }

@@ -10,14 +10,15 @@ use std::time::Duration;
 use synod_core::Config;
 use synod_front::backend::{self, Backend, MemberInfo};
 use synod_front::http::{Front, Scope};
-use synod_front::listener::{Listener, Port, listen, listen_unix};
+use synod_front::listener::Port;
 use synod_front::metrics::Metrics;
 use synod_front::options::ConnectionLimits;
 use synod_front::service::Service;
 use synod_front::spans::Tracer;
-use synod_front::tls::{PlainText, TlsPort};
+use synod_front::tls::PlainText;
 use synod_front::values::{Address, Place};
 use synod_kv::op::MemberAttributes;
+use synod_net::{Listener, PeerListener, PeerSecurity, TlsPort, Transport, listen, listen_unix};
 use synod_node::Node;
 use synod_proxy::witness::signer::WitnessSigner;
 use synod_replica::{CompactionPolicy, Limits};
@@ -36,12 +37,10 @@ use crate::node::machine::SharedMachine;
 use crate::node::{Handle, chores, corruption, joining};
 use crate::open::{Opened, open, options_of, recovered};
 use crate::protocol::{Job, Served};
-use crate::transport::secure::PeerSecurity;
-use crate::transport::{self, PeerListener, Transport};
 use crate::turn::Turn;
 use crate::{recover, take_over};
 
-/// How long requests in flight may take after the member was told to stop.
+/// How long requests in flight may take after the member was asked to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// How long a stopping member waits for the collector of traces.
 const TRACES_MAX: Duration = Duration::from_secs(2);
@@ -75,13 +74,13 @@ impl Member {
         let work = move || {
             let run = std::panic::AssertUnwindSafe(|| run(&settings, ready_sender, stopped));
             let outcome = std::panic::catch_unwind(run).unwrap_or_else(|_| {
-                Err(MemberError::Panicked("a bug; please report what the log says".to_owned()))
+                Err(MemberError::Panicked("this is a bug; please report it with the log".to_owned()))
             });
             // The receiver may be gone.
             let _ = ended_sender.send(outcome);
         };
         if let Err(error) = std::thread::Builder::new().name(name).spawn(work) {
-            tracing::error!(%error, "no thread for a member");
+            tracing::error!(%error, "cannot start the member's thread");
         }
         Member { stopper: Stopper(Arc::new(stop)), ready: Some(ready), ended }
     }
@@ -102,7 +101,7 @@ impl Member {
     /// # Errors
     /// Why it failed to start, or ended without a request to stop.
     pub async fn ended(&mut self) -> Result<(), MemberError> {
-        let lost = || MemberError::Panicked("its thread is gone".to_owned());
+        let lost = || MemberError::Panicked("its thread has exited".to_owned());
         (&mut self.ended).await.unwrap_or_else(|_| Err(lost()))
     }
 }
@@ -272,7 +271,7 @@ async fn serve<P: Served>(
     }
     let hand_over = tokio::time::timeout(settings.timing.election_timeout * 2, node.hand_over());
     if !matches!(hand_over.await, Ok(Ok(()))) {
-        tracing::warn!("leadership could not be handed over before the stop");
+        tracing::warn!("could not transfer leadership before stopping");
     }
     node.0.stopping.send_replace(true);
     let drained = tokio::time::timeout(DRAIN_MAX + Duration::from_secs(1), async {
@@ -286,7 +285,7 @@ async fn serve<P: Served>(
     }
     node.stop();
     let outcome = flatten(turning.await);
-    tracing::info!(name = settings.name, "the member has ended in good order");
+    tracing::info!(name = settings.name, "the member has stopped cleanly");
     outcome
 }
 
@@ -301,7 +300,7 @@ fn start_transport(
     security: Arc<PeerSecurity>,
     listeners: Vec<PeerListener>,
 ) -> Transport {
-    let identity = transport::Identity {
+    let identity = synod_net::Identity {
         me: membership.member,
         cluster: membership.cluster,
         protocol: settings.protocol.row.name,

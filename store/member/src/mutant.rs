@@ -13,7 +13,7 @@ use crate::protocol::Served;
 pub(crate) const FLAG: Flag = Flag::honoured(
     "mutant",
     "",
-    "Leave out this rule of the protocol, the replica or the store; for tests only",
+    "Disable this rule of the protocol, the replica or the store; for tests only",
 );
 
 /// Activates a mutant: the protocol's through its options, the others on this thread, which runs replica and store.
@@ -27,7 +27,7 @@ pub(crate) fn activate<P: Served>(name: &str, mut options: P::Options) -> Result
         let mut names: Vec<&str> = P::mutants().into_iter().map(|(name, _)| name).collect();
         names.extend(ReplicaMutant::ALL.iter().map(|mutant| mutant.name()));
         names.extend(StoreMutant::ALL.iter().map(|mutant| mutant.name()));
-        return Err(MemberError::Options(format!("--mutant={name}: allowed is {}", names.join(", "))));
+        return Err(MemberError::Options(format!("--mutant={name}: expected {}", names.join(", "))));
     }
     StoreMutant::activate(of_store);
     ReplicaMutant::activate(of_replica);

@@ -54,7 +54,7 @@ pub(crate) fn open(
         tracing::info!(
             file = torn.file,
             offset = torn.offset,
-            "dropped a write that the last stop cut off; it was never acknowledged"
+            "dropped an incomplete write from the last shutdown; it was never acknowledged"
         );
     }
     if recovery.fresh && membership.was_known {

@@ -17,6 +17,7 @@ use synod_etcd_files::image;
 use synod_front::values::Address;
 use synod_kv::op::Reply;
 use synod_kv::snapshot::FrozenStore;
+use synod_net::PeerSecurity;
 use synod_replica::{CompactionPolicy, Io, Limits, Opening, Packet, Piece, Replica, World};
 use synod_wal::{Identity, Log, RealDisk};
 
@@ -29,7 +30,6 @@ use crate::node::joining;
 use crate::node::machine::SharedMachine;
 use crate::open::{options_of, recovered};
 use crate::protocol::{Job, Served};
-use crate::transport::secure::PeerSecurity;
 
 /// A cluster of one commits its whole log in far fewer iterations than this, or never.
 const TURNS_MAX: usize = 1_000_000;
@@ -87,7 +87,7 @@ pub fn examine_with_log(folder: &Path, wal_dir: Option<&Path>) -> Result<Holding
     let refuse = |why: String| MemberError::Founding(why);
     let Some(membership) = Membership::read(&Paths::to_examine(folder)?)? else {
         return Err(refuse(format!(
-            "{} is no data folder of a member: it has no file member/identity",
+            "{} is not a member's data directory: it has no file member/identity",
             folder.display()
         )));
     };
@@ -165,14 +165,14 @@ pub(crate) async fn go_on_alone<P: Served>(
     let refuse = |why: String| Err(MemberError::Founding(format!("--force-new-cluster: {why}")));
     let Some(more) = P::alone(membership.member, &membership.founding_members(), &found.records) else {
         return refuse(format!(
-            "--protocol={} lets no member go on alone; `synod recover {} --save FILE` saves what is there, and `synod snapshot restore` founds \
-             a new cluster with that",
+            "--protocol={} does not let a member continue alone; save its data with `synod recover {} \
+             --save FILE`, then create a new cluster with `synod snapshot restore`",
             P::NAME,
             settings.data_dir.display()
         ));
     };
     if more.is_empty() {
-        tracing::warn!("--force-new-cluster: this member is alone already; leave the flag out from now on");
+        tracing::warn!("--force-new-cluster: this member is already the only one; remove the flag");
         return Ok(());
     }
     let others = membership.addresses().into_iter().filter(|(id, _)| *id != membership.member);
@@ -181,8 +181,8 @@ pub(crate) async fn go_on_alone<P: Served>(
         joining::anybody_of(membership.cluster, &others, &PeerSecurity::dialling(&settings.tls.peers)).await
     {
         return refuse(format!(
-            "another member of this cluster runs at {address}, and would go on without this one: stop the others for good first, or start \
-             without this flag"
+            "another member of this cluster is running at {address} and would continue without this one: \
+             stop the others permanently first, or start without this flag"
         ));
     }
     for record in &more {
@@ -191,8 +191,8 @@ pub(crate) async fn go_on_alone<P: Served>(
     log.sync()?;
     found.records.extend(more);
     tracing::warn!(
-        "--force-new-cluster: this member goes on alone with everything that its log holds; wipe the others before they are added again, and \
-         leave the flag out from now on"
+        "--force-new-cluster: this member continues alone with every entry in its log; wipe the other \
+         members before adding them again, and remove the flag"
     );
     Ok(())
 }

@@ -122,7 +122,7 @@ fn open_own(path: &Path, file: File, hash: Hash) -> Result<SnapshotRef, ImageErr
     let length = file.metadata().map_err(io)?.len();
     if length <= HASH_BYTES || length % SECTOR_BYTES != HASH_BYTES {
         return Err(wrong(
-            "this is no snapshot, or not all of one: its length does not fit (save one with `synod snapshot save`)",
+            "not a snapshot, or truncated: its length is wrong (save one with `synod snapshot save`)",
         ));
     }
     let padded = length - HASH_BYTES;
@@ -132,7 +132,7 @@ fn open_own(path: &Path, file: File, hash: Hash) -> Result<SnapshotRef, ImageErr
     if found != written && hash == Hash::Checked {
         return Err(Error::hash(path, &written, &found).into());
     }
-    let Some(bytes) = bytes else { return Err(wrong("this is no snapshot of a Synod cluster, nor of etcd")) };
+    let Some(bytes) = bytes else { return Err(wrong("not a snapshot of Synod or etcd")) };
     Ok(SnapshotRef { at: FIRST, bytes, source: Arc::new(Source(file)) })
 }
 
@@ -203,7 +203,7 @@ pub fn check(settings: &Settings) -> Result<(), MemberError> {
     let refuse = |why: String| Err(MemberError::Founding(why));
     if settings.founding.state == ClusterState::Existing {
         return refuse(
-            "--initial-cluster-state=existing: a snapshot founds a new cluster; who joins a running one gets everything from it"
+            "--initial-cluster-state=existing: a snapshot creates a new cluster; a member that joins a running cluster gets its data from there"
                 .to_owned(),
         );
     }
@@ -264,7 +264,7 @@ pub(crate) fn can_begin<P: Served>(settings: &Settings) -> Result<(), MemberErro
     match P::founding(FIRST, founders) {
         Some(_) => Ok(()),
         None => Err(MemberError::Founding(format!(
-            "--protocol={}: only a cluster of --protocol=raft can begin with a snapshot yet",
+            "--protocol={}: only --protocol=raft can start from a snapshot",
             P::NAME
         ))),
     }

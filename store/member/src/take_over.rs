@@ -46,6 +46,6 @@ pub(crate) fn restored<P: Served>(settings: &Settings, lock: &LayoutLock) -> Res
     let (cluster, member, revision) = (holding.cluster, NodeId(holding.member), holding.store.revision());
     let membership = Membership { cluster, member, founders, ..Membership::told(settings) };
     restore::lay_out::<P>(settings, lock, membership, holding.store, 0)?;
-    tracing::info!(data_dir = %settings.data_dir.display(), revision, "took over a snapshot that etcd's tools have restored");
+    tracing::info!(data_dir = %settings.data_dir.display(), revision, "loaded a snapshot restored by etcd's tools");
     Ok(())
 }

@@ -25,7 +25,7 @@ use crate::node::shared::Shared;
 use crate::pacing;
 use crate::protocol::Served;
 
-/// How long the thread polls instead of sleeping for a single reading client: during its fence, because peers respond
+/// How long the thread polls instead of sleeping for a single reading client: during its read barrier, because peers respond
 /// sooner than a sleeping thread wakes up, and before its next request, if the last one came as soon. With several
 /// clients there is other work in the meantime; and a writing client waits for disks, so that peers on the same machine
 /// make better use of the core. The last fence must have taken less than twice this time, including thread wake-ups:
@@ -196,7 +196,7 @@ impl<P: Served> Turn<P> {
                         match Envelope::decode_all(message) {
                             Ok(envelope) => node.receive(now, from, envelope),
                             Err(error) => {
-                                tracing::warn!(peer = %from, %error, "a peer's message does not decode; it is ignored");
+                                tracing::warn!(peer = %from, %error, "ignoring a peer's message that cannot be decoded");
                             }
                         }
                     }

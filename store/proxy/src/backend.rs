@@ -28,8 +28,9 @@ use super::calls;
 use super::state::Proxy;
 
 /// The error for calls that concern a single member.
-const NOT_HERE: Failure =
-    Failure::Unsupported("synod: the proxy does not give this: it is a member's own affair; ask the member");
+const NOT_HERE: Failure = Failure::Unsupported(
+    "synod: the proxy does not support this: it concerns a single member; connect to that member",
+);
 
 /// A proxy in place of a node.
 pub(super) struct ProxyBackend {
@@ -173,7 +174,7 @@ impl Backend for ProxyBackend {
         let (liars, members) = self.proxy.sizes();
         page.family("synod_proxy_members", Kind::Gauge, "Members whose keys this proxy holds.");
         page.sample("synod_proxy_members", &[], members as u64);
-        page.family("synod_proxy_liars_max", Kind::Gauge, "So many of them may lie.");
+        page.family("synod_proxy_liars_max", Kind::Gauge, "Byzantine members tolerated.");
         page.sample("synod_proxy_liars_max", &[], liars as u64);
     }
 }

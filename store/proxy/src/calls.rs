@@ -34,7 +34,7 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(100);
 /// The error for a method that only a member can answer.
 fn refused(method: Method) -> Status {
     let sentence = format!(
-        "synod: the proxy does not give {}/{}: it is one member's own affair, or needs a store, and the proxy has none; ask a member",
+        "synod: the proxy does not support {}/{}: it concerns a single member or needs a store; connect to a member",
         method.service(),
         method.name()
     );

@@ -54,7 +54,7 @@ pub fn read_secret(path: &Path) -> Result<[u8; 32], ConfigError> {
     let mode = fs::metadata(path).map(|metadata| metadata.permissions().mode()).unwrap_or_default();
     if mode & 0o077 != 0 {
         return Err(ConfigError::new(format!(
-            "{}: others may read this secret key (mode {:03o}); allowed is 600",
+            "{}: other users can read this secret key (mode {:03o}); expected 600",
             path.display(),
             mode & 0o777
         )));
@@ -85,7 +85,7 @@ pub fn read_public(path: &Path) -> Result<BTreeMap<String, [u8; 32]>, ConfigErro
             return Err(wrong("two members have the same key; each needs its own"));
         }
         if keys.insert(name.to_owned(), key).is_some() {
-            return Err(wrong(&format!("{name} is there twice")));
+            return Err(wrong(&format!("{name} is listed twice")));
         }
     }
     Ok(keys)
@@ -94,13 +94,13 @@ pub fn read_public(path: &Path) -> Result<BTreeMap<String, [u8; 32]>, ConfigErro
 fn read(path: &Path, what: &str) -> Result<String, ConfigError> {
     let wrong = |why: &str| {
         ConfigError::new(format!(
-            "{}: {what} cannot be read: {why}; `synod keygen` makes both files",
+            "{}: {what} cannot be read: {why}; `synod keygen` creates both files",
             path.display()
         ))
     };
     let metadata = fs::metadata(path).map_err(|error| wrong(&error.to_string()))?;
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
-        return Err(wrong("it is no small file"));
+        return Err(wrong("it is not a small regular file"));
     }
     fs::read_to_string(path).map_err(|error| wrong(&error.to_string()))
 }

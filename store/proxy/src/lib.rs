@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_kv::once::ClientId;
+use synod_net::{Listener, TlsPort, listen, listen_unix};
 use tokio::sync::watch;
 
 use self::backend::ProxyBackend;
@@ -41,16 +42,16 @@ pub use self::state::Proxy;
 use crate::keys::read_public;
 use synod_front::contract::Contract;
 use synod_front::http::{Access, Front, Scope};
-use synod_front::listener::{Listener, Port, listen, listen_unix, serve_listener};
+use synod_front::listener::{Port, serve_listener};
 use synod_front::metrics::{Detail, Metrics};
 use synod_front::options::ConnectionLimits;
 use synod_front::service;
 use synod_front::service::Service;
-use synod_front::tls::{PlainText, TlsPort};
+use synod_front::tls::PlainText;
 use synod_front::values::{ConfigError, Place};
 use synod_tls::server::ServerFiles;
 
-/// How long requests in flight may take once the proxy was told to stop.
+/// How long requests in flight may take once the proxy was asked to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
 /// Reads the public keys of all members, by name.
@@ -61,7 +62,7 @@ fn keys(file: &Path, endpoints: usize) -> Result<BTreeMap<String, [u8; 32]>, Con
     let keys = read_public(file)?;
     if keys.len() < 4 {
         return Err(ConfigError::new(format!(
-            "--pbft-peers-keys={}: it holds {} key(s); a cluster that bears a liar has four members or more",
+            "--pbft-peers-keys={}: it holds {} key(s); tolerating a Byzantine member takes four members or more",
             file.display(),
             keys.len()
         )));
@@ -97,7 +98,7 @@ pub async fn run(
             Place::Unix(path) => listen_unix(&path).map(Listener::Unix),
         };
         let listener = listener.map_err(|error| {
-            ConfigError::new(format!("cannot listen at {address} (--listen-client-urls): {error}"))
+            ConfigError::new(format!("cannot listen on {address} (--listen-client-urls): {error}"))
         })?;
         let tls = match (address.scheme.is_tls(), &tls) {
             (false, _) => None,
@@ -113,7 +114,7 @@ pub async fn run(
     let mut name = [0; 16];
     std::fs::File::open("/dev/urandom")
         .and_then(|mut file| file.read_exact(&mut name))
-        .map_err(|error| ConfigError::new(format!("there is no randomness: {error}")))?;
+        .map_err(|error| ConfigError::new(format!("cannot get random bytes: {error}")))?;
     let proxy = Proxy::new(ClientId(u128::from_le_bytes(name)), &keys, settings)?;
     let _lines = proxy.clone().connect();
     tokio::select! {

@@ -205,11 +205,7 @@ impl Proxy {
         }
         let before = std::mem::take(&mut state.links[link]);
         if before.trouble != why {
-            tracing::warn!(
-                endpoint = endpoint.address,
-                why,
-                "no word from this member; trying again and again"
-            );
+            tracing::warn!(endpoint = endpoint.address, why, "no response from this member; retrying");
         }
         state.links[link].trouble = why;
     }
@@ -232,7 +228,7 @@ impl Proxy {
             None => format!("{address}: {}", link.trouble),
         });
         Err(ConfigError::new(format!(
-            "fewer than {} of {} members show by their signature that they are of one cluster: {}",
+            "fewer than {} of {} members prove by signature that they belong to one cluster: {}",
             self.weak,
             self.names.len(),
             each.collect::<Vec<_>>().join("; ")
@@ -263,7 +259,7 @@ impl Proxy {
     fn on_answer(&self, connection: &mut Connection, said: Testimony) -> Result<(), String> {
         let place = self.names.iter().position(|name| *name == said.name);
         let Some(voter) = place else {
-            return Err(format!("it calls itself {:?}, and there is no key of that name", said.name));
+            return Err(format!("it identifies as {:?}, but there is no key for that name", said.name));
         };
         if connection.keys.as_ref().is_none_or(|(cluster, _)| *cluster != said.cluster) {
             let keys = Keys::public_only(said.cluster, &self.public).map_err(|error| error.to_string())?;
@@ -274,20 +270,24 @@ impl Proxy {
         let signature = Signature(said.signature);
         let is_next = said.place == connection.place;
         if !is_next || !keys.verify(NodeId(voter as u64), Subject::Reply, what, &signature) {
-            return Err(format!("what it says is not signed by {}, as whom it speaks", said.name));
+            return Err(format!("its message is not signed by {}, the member it claims to be", said.name));
         }
         connection.place += 1;
         if self.cluster.get().is_some_and(|cluster| *cluster != said.cluster) {
-            return Err(format!("it is of cluster {:x}, the others of {:x}", said.cluster, self.cluster()));
+            return Err(format!(
+                "it belongs to cluster {:x}, the others to {:x}",
+                said.cluster,
+                self.cluster()
+            ));
         }
         let items =
-            decode_items(said.items).map_err(|error| format!("what it says means nothing: {error}"))?;
+            decode_items(said.items).map_err(|error| format!("its message cannot be decoded: {error}"))?;
         let mut lies = Vec::new();
         let mut state = self.state.lock();
         match connection.voter {
             None => self.welcome(&mut state, connection, voter, said.cluster)?,
             Some(known) if known != voter => {
-                return Err("it speaks as one member and then as another".to_owned());
+                return Err("it changed its identity".to_owned());
             }
             Some(_) => {}
         }
@@ -299,7 +299,7 @@ impl Proxy {
             tracing::error!(
                 member = self.names[voter],
                 about,
-                "this member has signed something else than f + 1 others"
+                "this member signed a different answer than f + 1 others"
             );
         }
         Ok(())
@@ -315,7 +315,7 @@ impl Proxy {
     ) -> Result<(), String> {
         if state.links.iter().any(|link| link.voter == Some(voter)) {
             return Err(format!(
-                "it speaks as {}, who is heard at another endpoint already",
+                "it identifies as {}, which is already connected at another endpoint",
                 self.names[voter]
             ));
         }
@@ -326,7 +326,7 @@ impl Proxy {
         tracing::info!(
             endpoint = self.endpoints[connection.link].address,
             member = self.names[voter],
-            "a member is heard"
+            "connected to a member"
         );
         let same = state.links.iter().filter(|link| link.voter.is_some() && link.cluster == cluster).count();
         if same >= self.weak && self.cluster.set(cluster).is_ok() {
@@ -405,7 +405,7 @@ impl Proxy {
         let request = request.to_bytes();
         let bytes = self.ask(false, |number| Ask::Request { number, request: request.clone() }).await?;
         let reply = Reply::decode_all(bytes).map_err(|error| {
-            Failure::NoAgreement(format!("synod: the members' answer means nothing to this version: {error}"))
+            Failure::NoAgreement(format!("synod: this version cannot decode the members' answer: {error}"))
         })?;
         self.revision.fetch_max(reply.revision, Relaxed);
         Ok(reply)
@@ -490,15 +490,15 @@ impl Proxy {
                 _ if voted.contains(&voter) => {}
                 Some(why) => parts.push(format!("{name} refused ({why})")),
                 None if link.is_some() => parts.push(format!("{name} is silent")),
-                None => parts.push(format!("{name} is not reached")),
+                None => parts.push(format!("{name} is unreachable")),
             }
         }
         if voted.len() > same {
             let names: Vec<&str> = voted.iter().map(|voter| &self.names[*voter][..]).collect();
-            parts.push(format!("{} do not say the same", names.join(", ")));
+            parts.push(format!("{} disagree", names.join(", ")));
         }
         format!(
-            "synod: {same} of {} members agree on an answer, and {} are needed within {:?}: {}; the request may have been carried out",
+            "synod: {same} of {} members agree on an answer, and {} are needed within {:?}: {}; the request may have been executed",
             self.names.len(),
             self.weak,
             self.patience,

@@ -48,7 +48,7 @@ impl Poll {
         let lies = if self.is_timed { &mut Vec::new() } else { lies };
         if let Some(before) = self.votes.get(&voter) {
             if *before != answer {
-                lies.push(Lie { voter, about: "two different answers to one question".to_owned() });
+                lies.push(Lie { voter, about: "two different answers to one request".to_owned() });
             }
             return None;
         }

@@ -234,7 +234,7 @@ const step = (line, number, frame) => {
   item.append(h("div", {}, h("button", { className: "command", title: `Go to step ${number}: ${line.text}`, onclick: () => { stop(); inTurn(() => go(number)); } }, `${number} ${line.text}`, line.text === "step" && frame ? h("small", {}, ` ${summary(frame)}`) : null), frame ? why : null));
   if (isOpen && frame) {
     const reasons = frame.whys.slice(0, 6).map((it) => h("p", {}, h("b", {}, `${it.what}: `), `${it.because} `, h("cite", {}, `(${it.place})`)));
-    if (!reasons.length) reasons.push(h("p", {}, "Time passed, and nothing had to be said or written."));
+    if (!reasons.length) reasons.push(h("p", {}, "Time passed, and nothing had to be sent or written."));
     item.append(h("div", { className: "why" }, ...reasons, frame.effects.length ? h("pre", { tabIndex: 0 }, frame.effects.join("\n")) : null));
   }
   return item;
@@ -262,7 +262,7 @@ const render = (frame) => {
   $("lies").hidden = !frame.told.length;
   $("told").replaceChildren(...frame.told.map((lie) => h("li", {}, h("b", {}, `${lie.from} told ${lie.to}: `), lie.said, h("br"), `instead of ${lie.truth}`)));
   const leaders = frame.nodes.filter((node) => node.leader === node.id).map((node) => node.id);
-  if (!game.running) put("said", `Step ${game.at}: ${game.lines[game.at - 1].text}. ${leaders.length ? `${leaders.join(" and ")} leads.` : ""} ${frame.under_way} messages under way.`);
+  if (!game.running) put("said", `Step ${game.at}: ${game.lines[game.at - 1].text}. ${leaders.length ? `${leaders.join(" and ")} leads.` : ""} ${frame.under_way} messages in flight.`);
   const { lesson, film } = game;
   $("film").hidden = !film;
   $("rerun").hidden = !contents.run || Boolean(film);
@@ -308,7 +308,7 @@ const menu = {
   node(target, node) {
     const { id } = node, others = stage.frame.nodes.map((it) => it.id).filter((it) => it !== id), cut = new Set(stage.frame.cut.map((it) => it.join(" ")));
     const actions = [["Read", `read ${id}`], ["Time out now", `timeout ${id}`], ["Finish writes", `sync ${id}`],
-      node.is === "paused" ? ["Resume", `resume ${id}`] : ["Pause", `pause ${id}`], node.stuck ? ["Free the disk", `unstick ${id}`] : ["Stick the disk", `stick ${id}`],
+      node.is === "paused" ? ["Resume", `resume ${id}`] : ["Pause", `pause ${id}`], node.stuck ? ["Resume the disk", `unstick ${id}`] : ["Stall the disk", `stick ${id}`],
       ["Cut off", `partition ${id} / ${others.join(" ")}`], ["Wipe the disk", `wipe ${id}`]];
     if (["pbft", "pow"].includes(game.protocol)) actions.push(node.lies ? ["Be honest", `honest ${id}`] : ["Lie from now on", `liar ${id}`]);
     const links = others.map((it) => (cut.has(`${id} ${it}`) || cut.has(`${it} ${id}`) ? [`Heal ${id} – ${it}`, `heal ${id} ${it}`] : [`Cut ${id} – ${it}`, `partition ${id} / ${it}`]));

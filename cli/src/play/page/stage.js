@@ -86,7 +86,7 @@ const box = (node, act, menu) => {
   element.setAttribute("aria-label", `${node.id}, ${up ? node.role : "down"}`);
   const role = !up ? "down" : node.is === "paused" ? "paused" : node.lies ? `${node.role}, lies` : node.role;
   element.append(h("h3", {}, node.id, h("span", {}, (leads ? "★ " : "") + role)));
-  element.append(h("p", { title: node.promise }, [node.term, node.stuck ? "disk stuck" : ""].filter(Boolean).join(", ") || (up ? "has no leader and needs none" : "only its disk is left")));
+  element.append(h("p", { title: node.promise }, [node.term, node.stuck ? "disk stalled" : ""].filter(Boolean).join(", ") || (up ? "has no leader and needs none" : "only its disk is left")));
   element.append(h("p", { title: node.promise }, node.promise || " "));
   const log = h("ol", { className: "log" });
   log.setAttribute("aria-label", `Log of ${node.id}`);

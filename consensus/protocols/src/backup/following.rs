@@ -218,8 +218,8 @@ impl PrimaryBackup {
             if lost > 0 {
                 self.lost += lost;
                 out.note(format!(
-                    "a failover lost {lost} decided entries that were applied here, {common:?} and before stay: the state is \
-                     the primary's of {view:?} from now on"
+                    "a failover lost {lost} decided entries that were applied here; entries up to \
+                     {common:?} remain, and the state is replaced by that of the primary of {view:?}"
                 ));
             }
             (self.decided, self.verified) = (last.index, last.index);

@@ -22,7 +22,7 @@ synod_core::mutants! {
     AckBeforeDisk,
     /// A primary counts its own entries before they are on its disk.
     CountsItselfEarly,
-    /// An asynchronous primary answers without a lease: the old one goes on after the takeover.
+    /// An asynchronous primary answers without a lease: the old one continues after the takeover.
     NoFencing,
     /// A backup still confirms a primary of a view that is over: fencing by views is gone.
     AcksOldViews,
@@ -34,7 +34,7 @@ synod_core::mutants! {
     PrimaryFromOutside,
     /// Lets a replica into the view before it holds what was decided.
     JoinsEarly,
-    /// A restarted primary goes on in its old view.
+    /// A restarted primary continues in its old view.
     LeadsAfterRestart,
     /// Proposes its own view although another was accepted already.
     IgnoresAccepted,
@@ -52,7 +52,7 @@ synod_core::mutants! {
     HidesLoss,
     /// A follower that suspects its leader votes at once, although the leader may still serve reads by its lease.
     HintEndsLease,
-    /// Takes a forwarded batch as often as it comes.
+    /// Does not deduplicate forwarded batches.
     ForwardTwice,
 }
 

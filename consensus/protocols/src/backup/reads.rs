@@ -11,8 +11,9 @@ use super::options::AfterLoss;
 use crate::flow::{LeaderBased as _, Requests};
 
 /// The error for linearizable reads when a failover may have lost writes that the client has seen.
-pub(super) const LOSS: &str = "asynchronous primary-backup: a failover may have lost acknowledged writes, so linearizable reads are refused; \
-     read with serializable consistency, or restart the members with --after-loss serve to begin history anew";
+pub(super) const LOSS: &str = "asynchronous primary-backup: a failover may have lost acknowledged writes, so linearizable reads are \
+ refused; read with serializable consistency, or restart the members with --after-loss serve to accept \
+ the loss";
 
 impl PrimaryBackup {
     /// Starts a read of this replica's client; refused if the client may have seen a lost write.

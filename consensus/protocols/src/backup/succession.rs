@@ -227,7 +227,9 @@ impl PrimaryBackup {
 
     pub(super) fn transfer(&mut self, to: NodeId, out: &mut Output<Self>) {
         if self.leads() && to != self.id && !self.view.backups.contains(&to) {
-            return out.decline(Refusal::Invalid(format!("{to} is no backup of this view and cannot lead")));
+            return out.decline(Refusal::Invalid(format!(
+                "{to} is not a backup in this view and cannot become the primary"
+            )));
         }
         begin_transfer(self, to, out);
     }

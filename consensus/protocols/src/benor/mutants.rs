@@ -7,13 +7,13 @@ use super::{BenOr, Record};
 use crate::options::has_mutants;
 
 synod_core::mutants! {
-    /// A single proposal decides, instead of one more than may stop.
+    /// A single proposal decides, instead of f + 1.
     OneDecides,
     /// Half of the reports are enough for a proposal: two values may be proposed in one round.
     HalfProposes,
-    /// The coin is thrown even when somebody has proposed a value.
+    /// The coin is flipped even when a value was proposed.
     CoinAlways,
-    /// What is said is forgotten by a crash.
+    /// Sent messages are forgotten in a crash.
     ForgetsWhatItSaid,
 }
 

@@ -152,7 +152,7 @@ impl Causal {
 
     /// A linearizable or sequential read would have to see all earlier writes on every replica.
     fn read(&mut self, read: ReadId, out: &mut Output<Self>) {
-        let reason = "causal broadcast has no single order of writes that a read could be up to date with: ask for a causal or an eventual read";
+        let reason = "causal broadcast has no total order of writes, so a read cannot be up to date with all of them: use a causal or an eventual read";
         out.refuse_read(read, Refusal::Unsupported(reason));
     }
 

@@ -14,11 +14,11 @@ use crate::options::{has_mutants, promises};
 synod_core::mutants! {
     /// Delivers a cast before what it depends on, in the order of its origin alone (causal order becomes FIFO).
     IgnoresDependencies,
-    /// Names as dependencies only what the last own cast did not: what was read from others since a restart is forgotten.
+    /// Lists only dependencies that its last cast did not, and so forgets what it read from others since a restart.
     ForgetsWhatItRead,
-    /// Its clock does not move when it accepts what is later: its next write may lose against what it had read.
+    /// Its clock does not advance on accepting a later cast: its next write may lose against a value it had read.
     ClockIgnoresOthers,
-    /// After a restart the clock begins anew, although later ones were given out.
+    /// The clock is reset by a restart, although later timestamps were issued.
     ClockNotDurable,
     /// The last write is the one that arrived last, at each replica.
     LastToArriveWins,
@@ -28,19 +28,19 @@ synod_core::mutants! {
     CastsBeforeDisk,
     /// Confirms what its disk does not hold yet.
     ConfirmsBeforeDisk,
-    /// Says nothing twice: what was lost on the way stays lost.
+    /// Never retransmits: a lost message stays lost.
     NeverSaysAgain,
     /// Passes on only its own casts, also when another origin is gone.
     NeverPassesOn,
-    /// What a snapshot lacks is forgotten when it is taken over.
+    /// Installing a snapshot drops the casts that it lacks.
     SnapshotForgetsOwn,
-    /// Two states are not merged: the other's simply takes the place of the own.
+    /// Two states are not merged: the received state replaces the local one.
     OverwritesInsteadOfMerging,
-    /// A session's token is not looked at: another replica answers with what it has.
+    /// A session's token is ignored: another replica answers with what it has.
     IgnoresTokens,
-    /// Takes the floor from those who spoke, and does not wait for those who are silent.
+    /// Computes the floor from the members that responded, without waiting for silent ones.
     FloorIgnoresTheSilent,
-    /// Takes the floor as it was before a snapshot was taken over, though what the snapshot lacks is delivered once more.
+    /// Keeps the floor from before a snapshot was installed, although the casts that it lacks are delivered again.
     FloorForgetsWhatComesAgain,
 }
 

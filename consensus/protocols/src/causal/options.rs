@@ -12,7 +12,7 @@ options! {
         gossip: Duration = Duration::from_millis(100),
         /// The time after which an unconfirmed cast is sent again, also by replicas other than its origin.
         resend: Duration = Duration::from_millis(300),
-        /// A message stops growing once it holds so many bytes of casts; a larger one travels alone.
+        /// A message stops growing once it holds this many bytes of casts; a larger one travels alone.
         cast_bytes_max: usize = 512 << 10,
         /// The size of casts that are kept in memory and in checkpoints until all members have confirmed them.
         /// A member that lacks a dropped one gets a snapshot.

@@ -29,7 +29,7 @@ impl Causal {
         }
         assert!(
             state >= log.base().at() && state <= log.last(),
-            "the log begins behind {:?} and ends at {:?}, but the state is that of {state:?}",
+            "the log begins after {:?} and ends at {:?}, but the state is at {state:?}",
             log.base().at(),
             log.last()
         );

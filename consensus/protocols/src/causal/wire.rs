@@ -67,7 +67,7 @@ impl Wire for Membership {
         for _ in 0..from.count("removed members", MEMBERS_MAX)? {
             let who = node(from)?;
             if !added.contains(&who) {
-                let allowed = "only who was added can have been removed";
+                let allowed = "only members that were added can be removed";
                 return Err(WireError::Invalid { what: "removed member", value: who.0, allowed });
             }
             removed.insert(who, (node(from)?, number(from)?));

@@ -22,7 +22,8 @@ pub(crate) trait TransfersLeadership: LeaderBased {
     /// Starts a transfer on request.
     fn transfer(&mut self, to: NodeId, out: &mut Output<Self>) {
         if self.leads() && to != self.id() && !self.configuration().voters.contains(&to) {
-            return out.decline(Refusal::Invalid(format!("{to} has no vote and cannot lead")));
+            return out
+                .decline(Refusal::Invalid(format!("{to} is not a voter and cannot become the leader")));
         }
         begin_transfer(self, to, out);
     }

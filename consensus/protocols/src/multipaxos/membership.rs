@@ -44,7 +44,7 @@ impl MultiPaxos {
         let changed = members.enter_joint(changes).and_then(|joint| joint.leave_joint());
         match changed {
             Ok(changed) if !self.can_reach_quorum_of(&changed) => out.decline(Refusal::Invalid(
-                "a quorum of the voters would be out of reach: bring members back, or remove those that are gone, first"
+                "a quorum of the voters would be unreachable: first restart or remove the members that are down"
                     .to_owned(),
             )),
             Ok(changed) => {

@@ -14,15 +14,15 @@ use crate::flow::{LeaderBased as _, Requests as _};
 use crate::options::{acknowledges, has_mutants, promises};
 
 synod_core::mutants! {
-    /// Of several values found for a slot, takes over the one that came first, not the one of the highest ballot.
+    /// Of several values found for a slot, adopts the one that came first, not the one of the highest ballot.
     TakesAnyBallot,
     /// Fills a gap with the next command that was found, instead of a no-op.
     FillsGapWithCommand,
-    /// A new leader begins behind what it found, and leaves that to chance.
+    /// A new leader starts after the slots that it found, without proposing their values again.
     LeavesGaps,
     /// An acceptor takes values of ballots below its promise.
     AcceptsBelowPromise,
-    /// An acceptor does not know its promise any more after a restart.
+    /// An acceptor forgets its promise in a restart.
     ForgetsPromise,
     /// Promises before the promise is on disk.
     PromiseBeforeDisk,
@@ -36,13 +36,13 @@ synod_core::mutants! {
     CountsOldWrites,
     /// An acceptor confirms everything up to the last value that it has, gaps included.
     AcksOverGaps,
-    /// A learner takes what it accepted in an earlier ballot for what the leader says is decided.
+    /// A learner mistakes a value that it accepted in an earlier ballot for the decided one.
     LearnsOldBallot,
-    /// Promises tell only what comes behind the last slot accepted without a gap.
+    /// Promises report only values after the last slot accepted without a gap.
     PromiseLeavesOut,
     /// Leads in a new configuration without promises of a quorum of it.
     LeadsUnprepared,
-    /// Goes on behind a configuration that is not decided yet, by the old one.
+    /// Continues past an undecided configuration, using the old one.
     NoBarrier,
     /// Counts by the configuration that it knew when it began to lead.
     CountsOldMembers,
@@ -60,13 +60,13 @@ synod_core::mutants! {
     LeaseSurvivesTransfer,
     /// Acceptors promise to others although their leader may count on a lease.
     PromisesDespiteLease,
-    /// Does not tell a leader of an earlier ballot that its ballot is over.
+    /// Does not notify a leader of an earlier ballot that its ballot is over.
     SilentToOldBallots,
     /// Deliveries skip a slot when many are due (etcd-raft 8ecce32).
     DeliverySkips,
     /// A follower that suspects its leader votes at once, although the leader may still serve reads by its lease.
     HintEndsLease,
-    /// Takes a forwarded batch as often as it comes.
+    /// Does not deduplicate forwarded batches.
     ForwardTwice,
 }
 

@@ -195,7 +195,7 @@ impl Paxos {
 
     fn transfer(&mut self, _: NodeId, out: &mut Output<Self>) {
         out.decline(Refusal::Unsupported(
-            "paxos has no leader: every member proposes, and there is no leadership to hand over",
+            "paxos has no leader: every member proposes, and there is no leadership to transfer",
         ));
     }
 

@@ -24,7 +24,7 @@ synod_core::mutants! {
     ForgetsPromise,
     /// Accepting a ballot does not promise it: a lower one is accepted afterwards.
     AcceptPromisesNothing,
-    /// A promise does not tell what was accepted.
+    /// A promise does not report accepted values.
     PromiseHidesAccepted,
     /// Of the proposals that were promised to it, a proposer takes up the lowest-numbered one (P2c).
     PicksLowestBallot,
@@ -34,19 +34,19 @@ synod_core::mutants! {
     MinorityChooses,
     /// One acceptor less than a majority promises.
     MinorityPromises,
-    /// Lives are not counted: a ballot of before the crash is used again.
+    /// Restarts are not counted: a ballot from before the crash is used again.
     ReusesBallots,
     /// Answers to an earlier ballot count for the present one.
     CountsOldAnswers,
-    /// A learner takes what it accepted itself for chosen, though it was another ballot's.
+    /// A learner treats its own accepted value as chosen, although it belongs to another ballot.
     LearnsOlder,
-    /// A proposal that was outbid goes on to the next slot before its own is decided.
+    /// A proposal that was outbid moves to the next slot before its own is decided.
     GoesOnEarly,
-    /// Reads are served without a fence.
+    /// Reads are served without a read barrier.
     ReadWithoutFence,
-    /// A read takes for its fence a slot that was begun before the read.
+    /// A read uses as its barrier a slot that was begun before the read.
     ReadJoinsLate,
-    /// A read takes for its fence a slot in which a value had been accepted already.
+    /// A read uses as its barrier a slot in which a value had been accepted already.
     ReadIgnoresAccepted,
     /// A configuration is in force as soon as it is decided, also for open slots.
     ConfigurationAtOnce,

@@ -180,7 +180,7 @@ impl Protocol for Pbft {
             Input::Propose(batch) => self.propose(batch, out),
             Input::Read(read) => self.own.read(read),
             Input::Reconfigure(_) => out.decline(Refusal::Unsupported(
-                "pbft has no change of members: every replica must hold the key of every other from the start",
+                "pbft does not support membership changes: every replica must hold every other replica's key from the start",
             )),
             Input::Transfer(to) => self.transfer(to, out),
             Input::Durable(lsn) => self.on_durable(lsn, out),

@@ -17,9 +17,9 @@ use crate::options::has_mutants;
 synod_core::mutants! {
     /// A request is prepared with one agreement fewer than a quorum, the pre-prepare included.
     PreparedByFewer,
-    /// A view change says nothing of what prepared.
+    /// A view change omits the prepared requests.
     DropsPrepared,
-    /// A second pre-prepare at the same place in the same view takes the first one's place, and so do second prepares and commits.
+    /// A second pre-prepare for the same sequence number and view replaces the first, and so do second prepares and commits.
     EquivocationUnchecked,
     /// Prepares and commits of earlier views count in later ones.
     CountsOldViews,
@@ -43,7 +43,7 @@ synod_core::mutants! {
     ExecutesTwice,
     /// Takes part in a view that it has left.
     StaysInOldView,
-    /// Takes any snapshot that comes, proven or not.
+    /// Accepts any snapshot, with or without proof.
     UnprovenSnapshot,
 }
 

@@ -238,7 +238,7 @@ impl Pbft {
             out.decline(Refusal::NotLeader { leader: self.known_primary() });
         } else if to != next {
             out.decline(Refusal::Invalid(format!(
-                "the next primary is {next}: the order of primaries is fixed, and one view follows another"
+                "the next primary is {next}: the order of primaries is fixed, and views cannot be skipped"
             )));
         } else {
             self.leave_for(self.view.next(), out);

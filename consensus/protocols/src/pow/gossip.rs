@@ -226,7 +226,7 @@ impl Pow {
         // Limits log messages that a liar can cause.
         if self.counts.blocks.rejected <= NOTES_MAX {
             let hash = block.header.hash();
-            out.note(format!("block {}:{hash} from {from} is not taken: {why}", block.height));
+            out.note(format!("block {}:{hash} from {from} is rejected: {why}", block.height));
         }
     }
 
@@ -289,8 +289,8 @@ impl Pow {
             self.refused_fork = Some(0);
             self.counts.reorganisations.refused += 1;
             out.note(format!(
-                "a peer's chain has another first block than this one's ({root}): it was started with other rules, such as another spacing \
-                 of blocks; the two never find together"
+                "a peer's chain has a different genesis block ({root}): it was started with other rules, \
+                 such as another block spacing; the two chains will never converge"
             ));
         } else if is_ours && work > self.tree.tip_work() {
             self.note_too_deep(height.saturating_sub(1), root, out);
@@ -304,8 +304,9 @@ impl Pow {
         self.refused_fork = Some(fork);
         self.counts.reorganisations.refused += 1;
         out.note(format!(
-            "a reorganisation is refused: a chain with more work leaves this one at height {fork} or below (block {hash}), and \
-             everything up to {} is settled here; if the others are right, start this replica anew with an empty folder",
+            "a reorganisation is refused: a chain with more work forks at height {fork} or below (block \
+             {hash}), but blocks up to {} are settled here; if the others are right, restart this \
+             replica with an empty data directory",
             self.floor.max(self.tree.root.height)
         ));
     }
@@ -340,8 +341,8 @@ impl Pow {
             // A replica that was down for long must catch up, and one on another fork looks the same from here.
             self.counts.unseen += 1;
             out.note(format!(
-                "a snapshot at height {} takes the place of what is here: whether it holds all that was settled here, up to {}, \
-                 cannot be seen from so far away",
+                "a snapshot at height {} replaces the local chain: it is too far ahead to verify that it \
+                 contains the blocks settled here, up to {}",
                 root.height, self.floor
             ));
         }

@@ -83,8 +83,8 @@ use tree::Tree;
 pub use work::{BadBits, U256, bits_of, retarget, target_for, target_of, work_of};
 
 /// The error for linearizable reads.
-pub const NO_FENCE: &str = "proof of work cannot say that a read sees everything acknowledged: finality is a probability, and a \
-     longer chain may be on its way; ask for an eventual read";
+pub const NO_FENCE: &str = "proof of work cannot guarantee that a read sees every acknowledged write: finality is probabilistic, \
+ and a longer chain may still arrive; use an eventual read";
 
 /// The error for configuration changes.
 pub const NO_MEMBERS: &str = "proof of work has no membership: start a replica with the address of any other and it joins by \
@@ -275,7 +275,7 @@ impl Pow {
         self.counts.reorganisations.rewinds += 1;
         self.counts.reorganisations.taken_back += before - after;
         out.note(format!(
-            "a reorganisation takes back {} delivered blocks, down to height {after}: a chain with more work left this one there",
+            "a reorganisation rolls back {} delivered blocks, down to height {after}, where a chain with more work forks",
             before - after
         ));
         out.rewind(Index(after));

@@ -15,7 +15,7 @@ synod_core::mutants! {
     HeightWins,
     /// A block may be older than the median of the eleven before it.
     NoMedianTime,
-    /// A block may come from any future.
+    /// A block's timestamp may be arbitrarily far in the future.
     NoTwoHours,
     /// Adjusting the difficulty overflows 256 bits and wraps.
     RetargetOverflow,
@@ -29,15 +29,15 @@ synod_core::mutants! {
     MinedTwice,
     /// Blocks are delivered before they are on the own disk.
     DeliversBeforeDisk,
-    /// After a reorganisation, deliveries go on without going back first.
+    /// After a reorganisation, deliveries continue without a rollback.
     NoRewind,
-    /// Commands of blocks that lost are not put back among those that wait.
+    /// Commands of stale blocks are not returned to the pending pool.
     ForgetsLosers,
     /// A block is delivered one confirmation early.
     OneTooFew,
-    /// A block whose parent is unknown is thrown away, and not asked for.
+    /// A block whose parent is unknown is discarded, and the parent is not requested.
     NeverAsks,
-    /// A snapshot is taken of what is not settled.
+    /// A snapshot includes blocks that are not settled.
     SettlesEarly,
 }
 

@@ -217,13 +217,13 @@ impl Options {
             (self.retarget_blocks > 1 << 16, "retarget_blocks must be at most 65536"),
             (
                 self.timespan() < 4,
-                "retarget_blocks times spacing must be at least 4 s: a block's time counts seconds",
+                "retarget_blocks times spacing must be at least 4 s: block timestamps are in seconds",
             ),
             (self.spacing > Duration::from_secs(86_400), "spacing must be at most a day"),
-            (limit.is_err(), "limit_bits must stand for a target"),
+            (limit.is_err(), "limit_bits must encode a target"),
             (
                 target_of(self.genesis_bits).ok().is_none_or(|it| limit.is_ok_and(|limit| it > limit)),
-                "genesis_bits must stand for a target within limit_bits",
+                "genesis_bits must encode a target within limit_bits",
             ),
             (self.block_bytes_max < 1024, "block_bytes_max must be at least 1024"),
             (
@@ -263,7 +263,7 @@ mod tests {
         options.confirmations = 51;
         assert_eq!(options.check(), Err(OptionsError("settled_after must be at least confirmations")));
         let easy = Options { genesis_bits: 0x207f_ffff, ..Options::default() };
-        assert_eq!(easy.check(), Err(OptionsError("genesis_bits must stand for a target within limit_bits")));
+        assert_eq!(easy.check(), Err(OptionsError("genesis_bits must encode a target within limit_bits")));
     }
 
     /// Different rules give a different chain; a different number of confirmations does not.

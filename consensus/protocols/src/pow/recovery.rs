@@ -21,7 +21,7 @@ use crate::opening::Start;
 /// The log contains a chain with other rules than these options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the log holds a chain with other rules: its genesis block is {found}, and these options make {made}"
+    "the log holds a chain with other rules: its genesis block is {found}, but these options give {made}"
 )]
 pub struct WrongChain {
     /// Its genesis block.

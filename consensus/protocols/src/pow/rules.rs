@@ -21,7 +21,7 @@ pub enum Invalid {
     #[error("{0}")]
     Work(#[from] BadWork),
     /// The height is not its parent's plus one.
-    #[error("the height is {said}, behind a block of height {parent}")]
+    #[error("the height is {said}, but its parent's is {parent}")]
     Height {
         /// The height in the coinbase.
         said: u64,
@@ -29,7 +29,7 @@ pub enum Invalid {
         parent: u64,
     },
     /// The difficulty is wrong.
-    #[error("bits are {said:08x} where {expected:08x} are due")]
+    #[error("bits are {said:08x}, expected {expected:08x}")]
     Difficulty {
         /// The header's bits.
         said: u32,
@@ -55,7 +55,7 @@ pub enum Invalid {
         ahead_max: u64,
     },
     /// The merkle root does not match the body.
-    #[error("the merkle root does not stand for the body")]
+    #[error("the merkle root does not match the body")]
     Merkle,
     /// Too many bytes.
     #[error("it has {bytes} bytes where {bytes_max} are allowed")]
@@ -172,7 +172,7 @@ pub fn check_chain(headers: &[Header], lowest: u64, options: &Options) -> Result
             bits_of(retarget(target, first.time, before.time, options.timespan(), limit))
         };
         if header.bits != expected {
-            return wrong(&format!("its bits are {:08x}, and {expected:08x} are due", header.bits));
+            return wrong(&format!("its bits are {:08x}, expected {expected:08x}", header.bits));
         }
     }
     Ok(())

@@ -18,7 +18,7 @@ synod_core::mutants! {
     CommitOldTerm,
     /// Changes the configuration before an entry of the leader's term is committed (raft-dev, 2015).
     ChangeTooEarly,
-    /// Counts votes and replicas by the committed configuration, while others go by the newest in the log.
+    /// Counts votes and replicas by the committed configuration, while others use the newest in the log.
     MembersWhenCommitted,
     /// Gives a vote before it is on disk.
     VoteBeforeDisk,
@@ -26,7 +26,7 @@ synod_core::mutants! {
     AckBeforeDisk,
     /// A leader counts its own entries before they are on its disk.
     CountsItselfEarly,
-    /// A leader does not wait for news of its own disk, although its own copy completes a quorum.
+    /// A leader does not wait for its own disk's confirmation, although its own copy completes a quorum.
     ForgetsItsDisk,
     /// Serves reads before an entry of the leader's term is committed (etcd-raft 3189a66).
     ReadTooEarly,
@@ -34,9 +34,9 @@ synod_core::mutants! {
     ReadAcrossTerms,
     /// Judges the lease by the clock of the last heartbeat (etcd 20418).
     LeaseByOldClock,
-    /// Keeps the lease after another replica was told to seek election.
+    /// Keeps the lease after another replica was asked to start an election.
     LeaseSurvivesTransfer,
-    /// Does not tell a leader of an earlier term that its term is over: pre-vote and check-quorum lock up.
+    /// Does not notify a leader of an earlier term that its term is over: pre-vote and check-quorum lock up.
     SilentToOldTerms,
     /// A leader assumes that a peer has all that was sent, also when it says otherwise: one that comes back with less never catches up (etcd 10166).
     NeverLooksBack,
@@ -54,7 +54,7 @@ synod_core::mutants! {
     CountsOldWrites,
     /// A follower that suspects its leader votes at once, although the leader may still serve reads by its lease.
     HintEndsLease,
-    /// Takes a forwarded batch as often as it comes.
+    /// Does not deduplicate forwarded batches.
     ForwardTwice,
 }
 

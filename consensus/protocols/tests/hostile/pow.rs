@@ -76,7 +76,7 @@ fn every_rule_is_enforced() {
         }),
         ("the target is negative", |block, _| block.header.bits = 0x0492_3456),
         ("the target is zero", |block, _| block.header.bits = 0),
-        ("are due", |block, _| {
+        (", expected ", |block, _| {
             block.header.bits = 0x2000_7fff;
             block.mine();
         }),
@@ -88,7 +88,7 @@ fn every_rule_is_enforced() {
             block.header.time += 10_000;
             block.mine();
         }),
-        ("the merkle root does not stand for the body", |block, _| block.batch = empty_batch()),
+        ("the merkle root does not match the body", |block, _| block.batch = empty_batch()),
         ("is in the chain already", |block, blocks| {
             block.batch = blocks[3].batch.clone();
             block.mine();

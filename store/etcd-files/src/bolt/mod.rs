@@ -117,5 +117,5 @@ pub fn is_bolt(first: &[u8]) -> bool {
 }
 
 fn no_bolt() -> Error {
-    Error::unfit("this is no storage file of etcd: neither of its two meta pages is whole")
+    Error::unfit("not an etcd storage file: neither of its two meta pages is intact")
 }

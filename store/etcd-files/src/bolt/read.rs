@@ -22,7 +22,7 @@ const PAGE_BYTES: std::ops::RangeInclusive<u32> = 1 << 10..=16 << 20;
 /// A tree is never deeper: with two keys a page, it would be larger than any disk.
 const DEPTH_MAX: usize = 48;
 
-/// An entry with its neighbours in a page takes at most so much memory. etcd's requests are 1.5 MiB unless it is told otherwise, and cannot
+/// The memory for an entry and its neighbours in a page. etcd's requests are 1.5 MiB by default, and cannot
 /// be larger than 2 GiB in any case.
 const RUN_BYTES_MAX: u64 = 1 << 30;
 
@@ -78,7 +78,7 @@ impl Db {
         let there = length / u64::from(meta.page_bytes);
         if meta.pages > there {
             let pages = meta.pages;
-            return Err(Error::unfit(format!("the file is cut off: it has {there} of its {pages} pages")));
+            return Err(Error::unfit(format!("the file is truncated: it has {there} of its {pages} pages")));
         }
         Ok(Db { source, meta })
     }
@@ -129,7 +129,7 @@ impl Db {
         if u64_at(&page.bytes, 0) == id {
             Ok(page)
         } else {
-            Err(Error::page(id, "it calls itself another page"))
+            Err(Error::page(id, "its header has another page's number"))
         }
     }
 
@@ -143,13 +143,13 @@ impl Db {
             if further >= self.meta.pages - id {
                 return Err(Error::page(
                     id,
-                    format!("it goes on for {further} pages, beyond the end of the file"),
+                    format!("it continues for {further} pages, beyond the end of the file"),
                 ));
             }
             if (further + 1) * size > RUN_BYTES_MAX {
                 return Err(Error::page(
                     id,
-                    format!("it goes on for {further} pages, more than any entry takes"),
+                    format!("it continues for {further} pages, more than any entry needs"),
                 ));
             }
             (id + 1..=id + further).try_for_each(|id| met.meet(id))?;
@@ -207,12 +207,12 @@ impl Met {
         if page >= self.pages {
             return Err(Error::page(
                 page,
-                format!("it is referred to, and the file has {} pages", self.pages),
+                format!("it is referenced, but the file has {} pages", self.pages),
             ));
         }
         let (word, bit) = (&mut self.words[(page / 64) as usize], 1 << (page % 64));
         if *word & bit != 0 {
-            return Err(Error::page(page, "it is referred to twice"));
+            return Err(Error::page(page, "it is referenced twice"));
         }
         *word |= bit;
         Ok(())
@@ -249,7 +249,7 @@ impl Page {
             return Err(Error::page(id, format!("{count} elements, more than it has room for")));
         }
         if kind == BRANCH && count == 0 {
-            return Err(Error::page(id, "a branch that leads nowhere"));
+            return Err(Error::page(id, "a branch without children"));
         }
         Ok(Page { id, is_branch: kind == BRANCH, count, bytes })
     }
@@ -306,7 +306,7 @@ impl<'a> Tree<'a> {
             if page.is_branch {
                 let (below, id) = (page.child(number)?, page.id);
                 if self.path.len() == DEPTH_MAX {
-                    return Err(Error::page(id, "the tree is deeper than any that is sound"));
+                    return Err(Error::page(id, "the tree is too deep to be valid"));
                 }
                 let below = self.db.page(below, met)?;
                 self.path.push((below, 0));

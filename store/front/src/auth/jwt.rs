@@ -15,7 +15,7 @@ use crate::values::{self, ConfigError};
 /// How long a token is valid unless `ttl` says otherwise.
 const TTL_DEFAULT: Duration = Duration::from_secs(300);
 
-const FORM: &str = "allowed is simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=SPAN";
+const FORM: &str = "expected simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION";
 
 /// Signs and verifies tokens.
 pub struct Jwt {
@@ -63,7 +63,7 @@ impl Jwt {
                     ttl = values::duration("auth-token=jwt,ttl", value)?;
                     continue;
                 }
-                _ => return Err(wrong(format!("there is no option '{name}'"))),
+                _ => return Err(wrong(format!("unknown option '{name}'"))),
             };
             if place.replace(value).is_some() {
                 return Err(wrong(format!("{name} is given twice")));
@@ -71,7 +71,7 @@ impl Jwt {
         }
         let Some(method) = method else { return Err(wrong("sign-method is missing".to_owned())) };
         let Some(algorithm) = Method::named(method) else {
-            return Err(wrong(format!("sign-method={method} is not supported; supported are {METHODS}")));
+            return Err(wrong(format!("sign-method={method} is not supported; use {METHODS}")));
         };
         if ttl < Duration::from_secs(1) {
             return Err(wrong("ttl is shorter than a second".to_owned()));
@@ -99,7 +99,7 @@ impl Jwt {
         if let Some(signer) = &signer
             && !signer.sign(b"probe").is_some_and(|signature| verifier.accepts(b"probe", &signature))
         {
-            return Err(wrong("priv-key and pub-key do not belong together".to_owned()));
+            return Err(wrong("priv-key and pub-key do not match".to_owned()));
         }
         Ok(Jwt { method: method.to_owned(), signer, verifier, ttl })
     }
@@ -278,7 +278,7 @@ mod tests {
             ("sign-method=RS256".to_owned(), "needs priv-key"),
             (format!("sign-method=HS256,pub-key={key}"), "needs priv-key, the shared secret"),
             ("sign-method".to_owned(), "is not NAME=VALUE"),
-            ("colour=red".to_owned(), "there is no option 'colour'"),
+            ("colour=red".to_owned(), "unknown option 'colour'"),
             ("sign-method=HS256,sign-method=HS256".to_owned(), "given twice"),
             (format!("sign-method=HS256,priv-key={empty}"), "the shared secret is empty"),
             (format!("sign-method=HS256,priv-key={missing}"), "cannot use priv-key"),

@@ -49,7 +49,7 @@ impl Method {
         let needed = match self {
             Method::Hmac(_) => "a shared secret".to_owned(),
             Method::Rsa(..) => {
-                "an RSA key with 2048 to 8192 bits (`openssl genrsa 2048` makes one)".to_owned()
+                "an RSA key with 2048 to 8192 bits (`openssl genrsa 2048` creates one)".to_owned()
             }
             Method::Ecdsa(_, curve) => format!("an ECDSA key on the curve {curve}"),
             Method::Ed25519 => "an Ed25519 key".to_owned(),

@@ -13,7 +13,7 @@ use crate::status::{Code, Status};
 /// Passwords that are hashed or checked at a time in this process; further ones wait.
 const HASHES_AT_ONCE_MAX: usize = 2;
 
-/// Bytes of a password: bcrypt ignores everything behind them.
+/// Bytes of a password: bcrypt ignores the rest.
 const PASSWORD_BYTES_MAX: usize = 72;
 
 static TURNS: Semaphore = Semaphore::const_new(HASHES_AT_ONCE_MAX);
@@ -34,10 +34,8 @@ async fn in_turn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
 /// INVALID_ARGUMENT if the password is too long.
 pub(crate) async fn hash(password: String, cost: u32) -> Result<Bytes, Status> {
     if password.len() > PASSWORD_BYTES_MAX {
-        let sentence = format!(
-            "synod: the password has {} bytes; allowed are at most {PASSWORD_BYTES_MAX}",
-            password.len()
-        );
+        let sentence =
+            format!("synod: the password has {} bytes; the limit is {PASSWORD_BYTES_MAX}", password.len());
         return Err(Status::new(Code::InvalidArgument, sentence));
     }
     let hashed = in_turn(move || bcrypt::hash(password, cost)).await?;

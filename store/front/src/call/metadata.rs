@@ -140,7 +140,7 @@ fn parse_staleness(value: &[u8]) -> Result<Duration, Status> {
     values::duration("synod-max-staleness", text).map_err(|_| {
         Status::new(
             Code::InvalidArgument,
-            "synod: synod-max-staleness must be a span such as 500ms, 2s or 1m",
+            "synod: synod-max-staleness must be a duration such as 500ms, 2s or 1m",
         )
     })
 }

@@ -102,7 +102,7 @@ impl Token {
     /// INVALID_ARGUMENT, with the reason.
     fn parse(text: &[u8]) -> Result<Token, Status> {
         let malformed = |why: &str| {
-            let sentence = format!("synod: synod-session is not a token of this service: {why}");
+            let sentence = format!("synod: synod-session is not a valid token: {why}");
             Status::new(Code::InvalidArgument, sentence)
         };
         if text.len() > TOKEN_MAX {
@@ -119,7 +119,7 @@ impl Token {
             return Err(malformed("it is too short"));
         };
         if crc32c::crc32c(body) != u32::from_le_bytes(*sum) {
-            return Err(malformed("its checksum does not match; was it cut or changed?"));
+            return Err(malformed("its checksum does not match; it was truncated or modified"));
         }
         Token::decode_all(Bytes::copy_from_slice(body)).map_err(|error| malformed(&error.to_string()))
     }

@@ -169,7 +169,7 @@ async fn read(mut body: impl Upload, body_max: usize, share: &mut Share) -> Resu
     let mut text = Vec::new();
     let whole = if announced > 0 { announced as usize } else { body_max };
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|_| Status::new(Code::Canceled, "the client went away"))?;
+        let frame = frame.map_err(|_| Status::new(Code::Canceled, "the client disconnected"))?;
         if let Ok(data) = frame.into_data() {
             let needed = text.len() + data.len();
             if needed > body_max {
@@ -277,7 +277,7 @@ impl<T: Upload> JsonSource<T> {
                         self.objects.push(&data);
                     }
                 }
-                Some(Err(_)) => return Err(Status::new(Code::Canceled, "the client went away")),
+                Some(Err(_)) => return Err(Status::new(Code::Canceled, "the client disconnected")),
                 None if self.objects.unfinished() > 0 => {
                     return Err(Status::new(Code::InvalidArgument, "the body ended inside an object"));
                 }

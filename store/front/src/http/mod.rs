@@ -117,7 +117,7 @@ async fn plain<B: Backend>(front: &Front<B>, mut request: Request<impl Upload>) 
         let _ = tokio::time::timeout(UNUSED_BODY_WAIT, discard(request.body_mut())).await;
     }
     if front.scope == Scope::Calls {
-        let why = "this port serves gRPC alone; the others are those of --listen-client-http-urls\n";
+        let why = "this port serves only gRPC; use --listen-client-http-urls for HTTP\n";
         return probes::text(StatusCode::NOT_FOUND, why);
     }
     let request = request.map(drop);
@@ -125,7 +125,7 @@ async fn plain<B: Backend>(front: &Front<B>, mut request: Request<impl Upload>) 
         return response;
     }
     if front.scope.has_gateway() && Method::by_path(request.uri().path()).is_some() {
-        let why = "gRPC wants the content type application/grpc; JSON is served below /v3/\n";
+        let why = "gRPC requires the content type application/grpc; JSON is served under /v3/\n";
         return probes::text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why);
     }
     probes::text(StatusCode::NOT_FOUND, "404 page not found\n")

@@ -219,7 +219,12 @@ impl Connection {
     /// Accepts no further streams.
     pub(super) fn retire(&mut self) {
         if !std::mem::replace(&mut self.retiring, true) {
-            frame::put_goaway(self.output.control(), self.last_stream, reason::NO_ERROR, "the server stops");
+            frame::put_goaway(
+                self.output.control(),
+                self.last_stream,
+                reason::NO_ERROR,
+                "the server is stopping",
+            );
         }
     }
 
@@ -348,7 +353,7 @@ impl Connection {
             kind::WINDOW_UPDATE => self.on_window_update(head, payload),
             kind::GOAWAY => Self::on_goaway(head),
             kind::PRIORITY => Self::on_priority(head, payload),
-            kind::PUSH_PROMISE => Err((reason::PROTOCOL_ERROR, "clients do not push")),
+            kind::PUSH_PROMISE => Err((reason::PROTOCOL_ERROR, "clients must not push")),
             // Unknown frame types are ignored (RFC 9113, 5.5).
             _ => Ok(()),
         }
@@ -356,10 +361,10 @@ impl Connection {
 
     fn on_headers(&mut self, head: Head, payload: &[u8]) -> Checked {
         if head.stream.is_multiple_of(2) {
-            return Err((reason::PROTOCOL_ERROR, "a client's streams have odd numbers"));
+            return Err((reason::PROTOCOL_ERROR, "a client's stream IDs must be odd"));
         }
         let mut block = frame::unpadded(head, payload)
-            .ok_or((reason::PROTOCOL_ERROR, "there is more padding than payload"))?;
+            .ok_or((reason::PROTOCOL_ERROR, "the padding is longer than the payload"))?;
         if head.has(flag::PRIORITY) {
             let (priority, rest) =
                 block.split_first_chunk().ok_or((reason::FRAME_SIZE_ERROR, "HEADERS is too short"))?;
@@ -377,14 +382,14 @@ impl Connection {
 
     fn on_continuation(&mut self, head: Head, payload: &[u8]) -> Checked {
         let Some(mut block) = self.block.take() else {
-            return Err((reason::PROTOCOL_ERROR, "there is nothing to be continued"));
+            return Err((reason::PROTOCOL_ERROR, "CONTINUATION without a header block"));
         };
         if block.bytes.len() + payload.len() > BLOCK_MAX {
             return Err((reason::ENHANCE_YOUR_CALM, "a header block is longer than 65,536 bytes"));
         }
         block.parts += 1;
         if block.parts > BLOCK_PARTS_MAX {
-            return Err((reason::ENHANCE_YOUR_CALM, "a header block comes in too many frames"));
+            return Err((reason::ENHANCE_YOUR_CALM, "a header block is split into too many frames"));
         }
         block.bytes.extend_from_slice(payload);
         if head.has(flag::END_HEADERS) {
@@ -465,7 +470,7 @@ impl Connection {
     fn on_data(&mut self, head: Head, payload: &[u8]) -> Checked {
         let id = head.stream;
         if self.is_idle(id) {
-            return Err((reason::PROTOCOL_ERROR, "DATA on a stream that has not begun"));
+            return Err((reason::PROTOCOL_ERROR, "DATA on an idle stream"));
         }
         // Padding counts for flow control (RFC 9113, 6.9.1).
         let length = head.length as u32;
@@ -473,7 +478,7 @@ impl Connection {
             return Err((reason::FLOW_CONTROL_ERROR, "more DATA than the connection's window"));
         }
         let data = frame::unpadded(head, payload)
-            .ok_or((reason::PROTOCOL_ERROR, "there is more padding than payload"))?;
+            .ok_or((reason::PROTOCOL_ERROR, "the padding is longer than the payload"))?;
         let Some(stream) = self.streams.get_mut(&id) else {
             self.receiving.owe(length);
             if !self.resets.contains(id) {

@@ -50,10 +50,10 @@ impl Connection {
 
     pub(super) fn on_reset(&mut self, head: Head) -> Checked {
         if head.length != 4 {
-            return Err((reason::FRAME_SIZE_ERROR, "RST_STREAM has four bytes"));
+            return Err((reason::FRAME_SIZE_ERROR, "RST_STREAM must have four bytes"));
         }
         if self.is_idle(head.stream) {
-            return Err((reason::PROTOCOL_ERROR, "RST_STREAM on a stream that has not begun"));
+            return Err((reason::PROTOCOL_ERROR, "RST_STREAM on an idle stream"));
         }
         self.forget(head.stream);
         Ok(())
@@ -64,7 +64,7 @@ impl Connection {
             return Err((reason::PROTOCOL_ERROR, "PING on a stream"));
         }
         let payload: [u8; 8] =
-            payload.try_into().map_err(|_| (reason::FRAME_SIZE_ERROR, "PING has eight bytes"))?;
+            payload.try_into().map_err(|_| (reason::FRAME_SIZE_ERROR, "PING must have eight bytes"))?;
         if !head.has(flag::ACK) {
             frame::put_ping(self.output.control(), payload, flag::ACK);
         }
@@ -75,7 +75,9 @@ impl Connection {
     pub(super) fn on_goaway(head: Head) -> Checked {
         match head {
             Head { stream: 1.., .. } => Err((reason::PROTOCOL_ERROR, "GOAWAY on a stream")),
-            Head { length: ..8, .. } => Err((reason::FRAME_SIZE_ERROR, "GOAWAY has at least eight bytes")),
+            Head { length: ..8, .. } => {
+                Err((reason::FRAME_SIZE_ERROR, "GOAWAY must have at least eight bytes"))
+            }
             _ => Ok(()),
         }
     }
@@ -86,7 +88,7 @@ impl Connection {
             return Err((reason::PROTOCOL_ERROR, "PRIORITY without a stream"));
         }
         let priority =
-            payload.try_into().map_err(|_| (reason::FRAME_SIZE_ERROR, "PRIORITY has five bytes"))?;
+            payload.try_into().map_err(|_| (reason::FRAME_SIZE_ERROR, "PRIORITY must have five bytes"))?;
         check_dependency(head.stream, priority)
     }
 

@@ -17,7 +17,7 @@ use crate::call::budget::Share;
 
 /// The client reset the stream or disconnected.
 #[derive(Debug, thiserror::Error)]
-#[error("the client ended the request before it was whole")]
+#[error("the client closed the stream before the request was complete")]
 pub(crate) struct Gone;
 
 /// Bytes read since the connection last looked, by stream.

@@ -13,7 +13,10 @@ impl Connection {
             return Err((reason::PROTOCOL_ERROR, "SETTINGS on a stream"));
         }
         if !head.length.is_multiple_of(6) || (head.has(flag::ACK) && head.length > 0) {
-            return Err((reason::FRAME_SIZE_ERROR, "SETTINGS has six bytes a setting, and none with ACK"));
+            return Err((
+                reason::FRAME_SIZE_ERROR,
+                "SETTINGS must have six bytes per setting, and none with ACK",
+            ));
         }
         self.greeted = true;
         if head.has(flag::ACK) {
@@ -28,17 +31,22 @@ impl Connection {
             match name {
                 setting::HEADER_TABLE_SIZE => self.output.set_table(value),
                 setting::ENABLE_PUSH if value > 1 => {
-                    return Err((reason::PROTOCOL_ERROR, "ENABLE_PUSH is 0 or 1"));
+                    return Err((reason::PROTOCOL_ERROR, "ENABLE_PUSH must be 0 or 1"));
                 }
                 setting::INITIAL_WINDOW_SIZE => {
                     if i64::from(value) > WINDOW_MAX {
-                        return Err((reason::FLOW_CONTROL_ERROR, "a window has at most 2^31-1 bytes"));
+                        return Err((reason::FLOW_CONTROL_ERROR, "a window must not exceed 2^31-1 bytes"));
                     }
                     self.output.stream_window = i64::from(value);
                 }
                 setting::MAX_FRAME_SIZE => match value {
                     16_384..=0xff_ffff => self.output.set_frame_max(value),
-                    _ => return Err((reason::PROTOCOL_ERROR, "a frame has from 16,384 to 16,777,215 bytes")),
+                    _ => {
+                        return Err((
+                            reason::PROTOCOL_ERROR,
+                            "the maximum frame size must be 16,384 to 16,777,215 bytes",
+                        ));
+                    }
                 },
                 _ => {}
             }
@@ -66,19 +74,24 @@ impl Connection {
     }
 
     pub(super) fn on_window_update(&mut self, head: Head, payload: &[u8]) -> Checked {
-        let increment: [u8; 4] =
-            payload.try_into().map_err(|_| (reason::FRAME_SIZE_ERROR, "WINDOW_UPDATE has four bytes"))?;
+        let increment: [u8; 4] = payload
+            .try_into()
+            .map_err(|_| (reason::FRAME_SIZE_ERROR, "WINDOW_UPDATE must have four bytes"))?;
         let increment = u32::from_be_bytes(increment) & 0x7fff_ffff;
         if head.stream == 0 {
             if increment == 0 {
-                return Err((reason::PROTOCOL_ERROR, "a window grows by one byte at least"));
+                return Err((reason::PROTOCOL_ERROR, "a window increment must be at least 1"));
             }
             let fits = self.output.widen(increment);
             return if fits { Ok(()) } else { Err((reason::FLOW_CONTROL_ERROR, "a window is too large")) };
         }
         let Some(stream) = self.streams.get_mut(&head.stream) else {
             let begun = !self.is_idle(head.stream);
-            return if begun { Ok(()) } else { Err((reason::PROTOCOL_ERROR, "a window of no stream")) };
+            return if begun {
+                Ok(())
+            } else {
+                Err((reason::PROTOCOL_ERROR, "WINDOW_UPDATE on an idle stream"))
+            };
         };
         stream.sending.window += i64::from(increment);
         if increment == 0 || stream.sending.window > WINDOW_MAX {

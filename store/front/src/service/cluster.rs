@@ -34,7 +34,7 @@ fn addresses(urls: &[String]) -> Result<Vec<Address>, Status> {
         Status::new(Code::InvalidArgument, sentence)
     };
     if urls.is_empty() || urls.len() > ADDRESSES_MAX {
-        return Err(bad(&format!("there are {} of them; allowed are 1 to {ADDRESSES_MAX}", urls.len())));
+        return Err(bad(&format!("{} were given; expected 1 to {ADDRESSES_MAX}", urls.len())));
     }
     let parsed: Result<Vec<_>, _> = urls.iter().map(|url| Address::parse("peer-urls", url)).collect();
     let mut addresses = parsed.map_err(|wrong| bad(&wrong.to_string()))?;

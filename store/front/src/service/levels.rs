@@ -93,7 +93,7 @@ impl<B: Backend> Service<B> {
             Ok(Err(_)) | Err(_) => Err(Status::new(
                 Code::Unavailable,
                 format!(
-                    "synod: this replica may lag more than {bound:?} behind: the others do not answer it"
+                    "synod: this replica may lag more than {bound:?} behind: the other members do not respond"
                 ),
             )),
         }

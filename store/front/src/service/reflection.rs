@@ -56,7 +56,7 @@ fn answer(ask: Option<&Ask>) -> Answer {
         }
         None => Answer::ErrorResponse(pb::ErrorResponse {
             error_code: Code::InvalidArgument as i32,
-            error_message: "the request asks nothing".to_owned(),
+            error_message: "the request is empty".to_owned(),
         }),
     }
 }

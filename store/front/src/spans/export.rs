@@ -6,12 +6,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use h2::client::SendRequest;
 use http::Request;
 use prost::Message;
+use synod_net::Throttle;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{Ended, Told, TraceOptions, otlp};
-use crate::throttle::Throttle;
 
 /// Spans in a request.
 const BATCH_MAX: usize = 512;
@@ -111,7 +111,7 @@ impl Collector {
         self.connection = Some(connection);
         let (head, mut answer) = answer.await.map_err(broken)?.into_parts();
         if !head.status.is_success() {
-            return Err(format!("the collector answers HTTP status {}", head.status));
+            return Err(format!("the collector returned HTTP status {}", head.status));
         }
         while let Some(data) = answer.data().await {
             let read = data.map_err(broken)?.len();
@@ -121,7 +121,7 @@ impl Collector {
         match trailers.get("grpc-status") {
             Some(status) if status != "0" => {
                 let why = trailers.get("grpc-message").map(|why| String::from_utf8_lossy(why.as_bytes()));
-                Err(format!("the collector refuses them: gRPC status {status:?} {}", why.unwrap_or_default()))
+                Err(format!("the collector refused them: gRPC status {status:?} {}", why.unwrap_or_default()))
             }
             _ => Ok(()),
         }

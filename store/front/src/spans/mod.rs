@@ -14,10 +14,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use synod_api::Method;
+use synod_net::Throttle;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::status::Code;
-use crate::throttle::Throttle;
 
 /// Spans that wait for the exporter; further ones are lost. As in OpenTelemetry's libraries.
 const QUEUE_MAX: usize = 2048;
@@ -145,7 +145,7 @@ impl Tracer {
         if self.queue.try_send(Told::Ended(Ended { span, took, code })).is_err()
             && let Some(others) = self.lost.event()
         {
-            tracing::warn!(others, "a trace is lost: the collector is too slow, or away");
+            tracing::warn!(others, "dropped a trace: the collector is too slow or unreachable");
         }
     }
 

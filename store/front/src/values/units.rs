@@ -10,24 +10,26 @@ use super::ConfigError;
 /// One sentence with the allowed values.
 pub fn duration(flag: &str, text: &str) -> Result<Duration, ConfigError> {
     let wrong = |why: &str| {
-        ConfigError::new(format!("--{flag}={text}: {why}; allowed is a span such as 500ms, 10s, 5m or 1h30m"))
+        ConfigError::new(format!(
+            "--{flag}={text}: {why}; expected a duration such as 500ms, 10s, 5m or 1h30m"
+        ))
     };
     if text.starts_with('-') {
-        return Err(wrong("a span cannot be negative"));
+        return Err(wrong("a duration cannot be negative"));
     }
     let mut rest = text.strip_prefix('+').unwrap_or(text);
     if rest == "0" {
         return Ok(Duration::ZERO);
     }
     if rest.is_empty() {
-        return Err(wrong("there is no value"));
+        return Err(wrong("the value is empty"));
     }
     let mut total = 0.0f64;
     while !rest.is_empty() {
         let digits = rest
             .find(|c: char| !c.is_ascii_digit() && c != '.')
             .ok_or_else(|| wrong("the unit is missing"))?;
-        let number: f64 = rest[..digits].parse().map_err(|_| wrong("this is not a span"))?;
+        let number: f64 = rest[..digits].parse().map_err(|_| wrong("not a duration"))?;
         rest = &rest[digits..];
         let letters = rest.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(rest.len());
         let nanos = match &rest[..letters] {
@@ -57,7 +59,7 @@ pub fn boolean(flag: &str, text: &str) -> Result<bool, ConfigError> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(ConfigError::new(format!("--{flag}={text}: not a boolean; allowed is true or false"))),
+        _ => Err(ConfigError::new(format!("--{flag}={text}: not a boolean; expected true or false"))),
     }
 }
 
@@ -67,7 +69,7 @@ pub fn boolean(flag: &str, text: &str) -> Result<bool, ConfigError> {
 /// One sentence with the allowed values.
 pub fn integer(flag: &str, text: &str, min: i64, max: i64) -> Result<i64, ConfigError> {
     text.parse::<i64>().ok().filter(|number| (min..=max).contains(number)).ok_or_else(|| {
-        ConfigError::new(format!("--{flag}={text}: allowed is a whole number from {min} to {max}"))
+        ConfigError::new(format!("--{flag}={text}: expected a whole number from {min} to {max}"))
     })
 }
 

@@ -253,7 +253,7 @@ async fn an_error_closes_without_a_reset() {
     socket.write_all(&out).await.unwrap();
     let mut received = Vec::new();
     soon(socket.read_to_end(&mut received)).await.unwrap();
-    assert!(received.ends_with(b"clients do not push"));
+    assert!(received.ends_with(b"clients must not push"));
 }
 
 /// A client that neither reads nor closes does not hold up a shutdown for the drain time.

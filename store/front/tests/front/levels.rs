@@ -51,7 +51,7 @@ async fn foreign_tokens_are_refused_with_the_reason() {
         (token("raft", 5, 9)[1..].to_owned(), 3, "not hexadecimal"),
         (token("causal", 5, 9), 3, "a token of protocol causal, and this is protocol raft"),
         (token("raft", 6, 9), 3, "a token of cluster 6, and this is cluster 5"),
-        (token("raft", 5, 10), 14, "has not come as far"),
+        (token("raft", 5, 10), 14, "did not catch up"),
     ] {
         for method in [Method::Range, Method::Put, Method::RangeStream] {
             let headers = [("synod-session", text.as_str())];

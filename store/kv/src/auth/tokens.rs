@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// The SHA-256 of a token.
 pub type Digest = [u8; 32];
 
-/// Logins that are remembered; beyond it, the least recently used one ends.
+/// Logins that are remembered; beyond it, the least recently used one expires.
 pub const TOKENS_MAX: usize = 65_536;
 
 #[derive(Debug)]

@@ -40,13 +40,15 @@ use crate::view::NO_END;
 /// The reasons for refusals, for people.
 mod sentences {
     pub(super) const COMPARES: &str =
-        "causal broadcast has no single order of writes: a transaction cannot compare before it writes";
-    pub(super) const IGNORE: &str = "causal broadcast has no single order of writes: a put cannot keep a value or lease that other replicas may not have";
-    pub(super) const LEASES: &str = "causal broadcast has no leader whose clock could end a lease, and no single order in which it would end";
-    pub(super) const ALARMS: &str = "causal broadcast has no single order: each member refuses writes by its own quota, and there is no alarm to raise or lower";
-    pub(super) const AUTH: &str = "causal broadcast has no single order: what was written before a right was revoked, and what after, would differ from replica to replica";
-    pub(super) const WISHES: &str = "causal broadcast has no single order of writes: replicas asked for the same would not answer the same";
-    pub(super) const REVISION: &str = "under causal broadcast revisions belong to one replica: a transaction that others carry out, too, cannot read at one";
+        "causal broadcast has no total order of writes: a transaction cannot compare before it writes";
+    pub(super) const IGNORE: &str = "causal broadcast has no total order of writes: a put cannot keep a value or lease that other replicas may not have";
+    pub(super) const LEASES: &str =
+        "causal broadcast has no leader to expire a lease, and no total order for the expiry";
+    pub(super) const ALARMS: &str = "causal broadcast has no total order: each member enforces its own quota, and alarms cannot be raised or disarmed";
+    pub(super) const AUTH: &str = "causal broadcast has no total order: replicas would disagree on which writes preceded the revocation of a permission";
+    pub(super) const WISHES: &str =
+        "causal broadcast has no total order of writes: replicas would answer the same request differently";
+    pub(super) const REVISION: &str = "under causal broadcast revisions belong to one replica: a replicated transaction cannot read at a revision";
 }
 
 impl Op {

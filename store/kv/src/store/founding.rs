@@ -36,7 +36,7 @@ impl Store {
     /// If the store has no total order; if the revision would be too high.
     pub fn found(mut self, at: Index, bump: u64) -> io::Result<FrozenStore> {
         if self.convergent.is_some() {
-            return Err(bad("it was written where there is no single order"));
+            return Err(bad("it was written by a protocol without a total order"));
         }
         self.members.clear();
         self.alarms.clear();

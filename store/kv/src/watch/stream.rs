@@ -102,8 +102,8 @@ pub enum WatchOutput {
 }
 
 /// The cancel reason after a rewind.
-pub const TAKEN_BACK: &str = "synod: a reorganisation or a failover took back what was applied, and events that this watch was told may be \
-     void: read again, then watch from the revision of that read";
+pub const TAKEN_BACK: &str = "synod: a reorganisation or a failover rolled back applied writes, so events sent to this watch may be \
+ invalid: read again, then watch from the revision of that read";
 
 /// The bytes of events that wait on a stream before its watchers have to catch up from the history later. An
 /// empty queue accepts a batch of any size.

@@ -32,13 +32,13 @@ impl InitialCluster {
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
             let Some((name, url)) = part.split_once('=').filter(|(name, _)| !name.is_empty()) else {
                 return Err(ConfigError::new(format!(
-                    "--{FLAG}: '{part}': allowed is NAME=http://HOST:PORT,..."
+                    "--{FLAG}: '{part}': expected NAME=http://HOST:PORT,..."
                 )));
             };
             let address = Address::parse(FLAG, url)?;
             if let Some(owner) = owners.insert(address.clone(), name.to_owned()) {
                 return Err(ConfigError::new(if owner == name {
-                    format!("--{FLAG}: '{part}' stands there twice")
+                    format!("--{FLAG}: '{part}' is listed twice")
                 } else {
                     format!(
                         "--{FLAG}: both '{owner}' and '{name}' claim {address}: each URL belongs to one member"
@@ -49,7 +49,7 @@ impl InitialCluster {
         }
         if members.is_empty() {
             return Err(ConfigError::new(format!(
-                "--{FLAG}: there is no member; allowed is NAME=http://HOST:PORT,..."
+                "--{FLAG}: no member is listed; expected NAME=http://HOST:PORT,..."
             )));
         }
         if members.len() > MEMBERS_MAX {
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn contradictions_are_refused() {
         for (bad, why) in [
-            ("", "there is no member"),
+            ("", "no member is listed"),
             ("a", "NAME=http"),
             ("=http://h:1", "NAME=http"),
             ("a=http://h:1,a=http://h:1", "twice"),

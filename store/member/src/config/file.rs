@@ -55,18 +55,17 @@ fn parse(text: &str) -> Result<Values, ConfigError> {
     let all = documents(DuplicateKeyPolicy::LastWins).map_err(|error| ConfigError::new(error.to_string()))?;
     if let Some(place) = documents(DuplicateKeyPolicy::Error).err().and_then(|error| error.location()) {
         values.warn(format!(
-            "the configuration file repeats a key in line {}; the last value counts",
+            "the configuration file repeats a key in line {}; using the last value",
             place.line()
         ));
     }
     if all.iter().skip(1).any(|document| !document.is_null()) {
-        values
-            .warn("the configuration file has several YAML documents; only the first one counts".to_owned());
+        values.warn("the configuration file has several YAML documents; using only the first".to_owned());
     }
     match all.first() {
         None | Some(Value::Null) => {}
         Some(Value::Object(keys)) => set_all(&mut values, "", keys)?,
-        Some(_) => return Err(ConfigError::new("it is no list of `flag: value`")),
+        Some(_) => return Err(ConfigError::new("it is not a list of `flag: value`")),
     }
     // Unlike the command line, the file may leave this to its default.
     if !values.is_set("advertise-client-urls") {
@@ -123,7 +122,7 @@ fn is_unset(value: &Value) -> bool {
 }
 
 fn set(values: &mut Values, flag: &'static str, value: &Value) -> Result<(), ConfigError> {
-    let wrong = || ConfigError::new("allowed is a text, a number, true, false or a list of these");
+    let wrong = || ConfigError::new("expected a string, a number, true, false or a list of these");
     let keeps_default = match value {
         Value::Number(_) => keys::zero_is_default(flag),
         // YAML reads `off` as false.

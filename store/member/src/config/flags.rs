@@ -33,8 +33,7 @@ macro_rules! twins {
 const HONOURED: &[Flag] = honoured! {
     /// Name of this member, as in --initial-cluster
     "name" = "default",
-    /// Take all of this from a YAML file, whose keys are these names; other flags and variables do not count
-    /// then
+    /// Read all settings from a YAML file whose keys are the flag names; other flags and variables are ignored
     "config-file" = "",
     /// Data directory [default: NAME.etcd; under the name synod: NAME.synod]
     "data-dir" = "",
@@ -48,56 +47,56 @@ const HONOURED: &[Flag] = honoured! {
     "advertise-client-urls" = "http://localhost:2379",
     /// All members: NAME=URL,NAME=URL,... [default: this member alone]
     "initial-cluster" = "",
-    /// new; existing: join a cluster that runs, after `member add`
+    /// new, or existing to join a running cluster after `member add`
     "initial-cluster-state" = "new",
     /// Synod: a member without data waits for the member of this name, and joins its cluster if that was created with another
     /// --initial-cluster
     "initial-cluster-founder" = "",
-    /// Goes into the cluster id: tells clusters apart
+    /// Part of the cluster ID; distinguishes clusters
     "initial-cluster-token" = "etcd-cluster",
     /// Milliseconds between a leader's heartbeats
     "heartbeat-interval" = "100",
     /// Milliseconds without a leader until an election; at least 5 heartbeats
     "election-timeout" = "1000",
-    /// Applied commands between two snapshots; --snapshot-bytes counts as well
+    /// Applied commands between two snapshots; see also --snapshot-bytes
     "snapshot-count" = "10000",
-    /// Synod: bytes of applied commands between two snapshots, at least [default: 64 MiB, more while overwritten values wait for compaction; with pbft 16 MiB]
+    /// Synod: minimum bytes of applied commands between two snapshots [default: 64 MiB, more while overwritten values wait for compaction; with pbft 16 MiB]
     "snapshot-bytes" = "",
-    /// Upper bound of snapshot files kept (0: no bound); at least 2
+    /// Maximum number of snapshot files to keep (0: unlimited); at least 2
     "max-snapshots" = "5",
     /// Size of the store that raises the NOSPACE alarm (0: 2 GiB, below 0: never)
     "quota-backend-bytes" = "0",
-    /// Operations in one transaction, at most
+    /// Maximum number of operations in a transaction
     "max-txn-ops" = "128",
-    /// Size of one request, at most
+    /// Maximum size of a request, in bytes
     "max-request-bytes" = "1572864",
-    /// Streams on one client connection, at most
+    /// Maximum number of streams on a client connection
     "max-concurrent-streams" = "4294967295",
     /// periodic or revision
     "auto-compaction-mode" = "periodic",
-    /// What to keep: a span (periodic; a bare number means hours) or a number of revisions; 0: off
+    /// History to keep: a duration (periodic; a bare number means hours) or a number of revisions; 0: off
     "auto-compaction-retention" = "0",
-    /// How often an idle watch hears of progress
+    /// Interval of progress notifications to idle watches
     "watch-progress-notify-interval" = "10m",
     /// Origins allowed by the JSON gateway
     "cors" = "*",
     /// Host names allowed by the JSON gateway
     "host-whitelist" = "*",
-    /// More addresses that serve /metrics and health
+    /// Additional addresses that serve /metrics and health
     "listen-metrics-urls" = "",
     /// basic or extensive
     "metrics" = "basic",
-    /// Applying for longer than this is logged
+    /// Log a warning when applying takes longer than this
     "warning-apply-duration" = "100ms",
-    /// Refuse changes of the members that leave too few running ones
+    /// Refuse membership changes that would lose the quorum
     "strict-reconfig-check" = "true",
-    /// Go on alone with what the data folder holds, when the majority is lost for good (see `synod recover`)
+    /// Continue as a one-member cluster from the data directory, after permanent loss of the quorum (see `synod recover`)
     "force-new-cluster" = "false",
     /// Set SO_REUSEPORT on the listeners
     "socket-reuse-port" = "false",
     /// Set SO_REUSEADDR on the listeners (always on)
     "socket-reuse-address" = "false",
-    /// Switches by the names of later releases: InitialCorruptCheck=true,...
+    /// Feature gates, as in etcd 3.6 and later: InitialCorruptCheck=true,...
     "feature-gates" = "",
     /// debug, info, warn, error, panic or fatal
     "log-level" = "info",
@@ -105,17 +104,17 @@ const HONOURED: &[Flag] = honoured! {
     "log-format" = "json",
     /// stderr, stdout or files, separated by commas
     "log-outputs" = "default",
-    /// Begin a new log file when the old one is large
+    /// Rotate the log file when it grows large
     "enable-log-rotation" = "false",
-    /// When: megabytes of a file, and days and number of old ones to keep (0: all)
+    /// Rotation: file size in megabytes, and age in days and number of old files to keep (0: all)
     "log-rotation-config-json" = r#"{"maxsize": 100, "maxage": 0, "maxbackups": 0}"#,
     /// Directory for the log, for example on a faster disk [default: DATA-DIR/member/wal]
     "wal-dir" = "",
-    /// Where to listen for HTTP; --listen-client-urls has gRPC alone then
+    /// Where to listen for HTTP; --listen-client-urls then serves only gRPC
     "listen-client-http-urls" = "",
     /// Serve the JSON gateway
     "enable-grpc-gateway" = "true",
-    /// Learners in the cluster, at most
+    /// Maximum number of learners in the cluster
     "max-learners" = "1",
     /// A request that takes longer than this is logged
     "warning-unary-request-duration" = "300ms",
@@ -135,15 +134,15 @@ const HONOURED: &[Flag] = honoured! {
     "distributed-tracing-service-name" = "etcd",
     /// This member's name in the traces
     "distributed-tracing-instance-id" = "",
-    /// Calls of a million to record; those of traced clients are recorded if the client is
+    /// Calls to sample per million; calls from traced clients follow the client's sampling decision
     "distributed-tracing-sampling-rate" = "0",
     /// Domain whose SRV records are the members of a new cluster
     "discovery-srv" = "",
-    /// What stands behind the service's name in these records
+    /// Suffix of the service name in these records
     "discovery-srv-name" = "",
     /// Token under which a new cluster's members find one another at another cluster
     "discovery-token" = "",
-    /// Where that other cluster is
+    /// Endpoints of that other cluster
     "discovery-endpoints" = "",
     /// Timeout for connecting to that cluster
     "discovery-dial-timeout" = "2s",
@@ -153,9 +152,9 @@ const HONOURED: &[Flag] = honoured! {
     "discovery-user" = "",
     /// Password of --discovery-user
     "discovery-password" = "",
-    /// TLS with that cluster: trusted authorities
+    /// TLS with that cluster: trusted CAs
     "discovery-cacert" = "",
-    /// TLS with that cluster: the certificate to show
+    /// TLS with that cluster: the certificate to present
     "discovery-cert" = "",
     /// TLS with that cluster: the key of --discovery-cert
     "discovery-key" = "",
@@ -167,28 +166,28 @@ const HONOURED: &[Flag] = honoured! {
     "set-member-localaddr" = "false",
     /// Dial members from this IP address
     "local-address" = "",
-    /// Tokens of users: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=SPAN
+    /// Tokens of users: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION
     "auth-token" = "simple",
     /// Seconds until an unused simple token expires
     "auth-token-ttl" = "300",
-    /// Cost of password hashes: 4 to 31; one more doubles the time
+    /// Cost of password hashes: 4 to 31; each step doubles the time
     "bcrypt-cost" = "10",
-    /// Synod: the replication protocol; see below for the family
+    /// Synod: the replication protocol; see the list below
     "protocol" = "raft",
     // TLS.
     /// TLS for clients: the server's certificate, with its intermediates (PEM)
     "cert-file" = "",
     /// TLS for clients: the key of --cert-file
     "key-file" = "",
-    /// Clients must show a certificate from one of these authorities
+    /// Clients must present a certificate from one of these CAs
     "trusted-ca-file" = "",
-    /// Clients must show a certificate
+    /// Clients must present a certificate
     "client-cert-auth" = "false",
     /// Revocation list for clients' certificates
     "client-crl-file" = "",
-    /// Hosts, for one of which a client's certificate must be
+    /// Hosts allowed in a client's certificate
     "client-cert-allowed-hostname" = "",
-    /// Synod: common names, one of which a client's certificate must have (in etcd only a key of the file)
+    /// Synod: common names allowed in a client's certificate (in etcd, only in the configuration file)
     "client-cert-allowed-cn" = "",
     /// TLS for clients with a certificate that the member generates
     "auto-tls" = "false",
@@ -196,19 +195,19 @@ const HONOURED: &[Flag] = honoured! {
     "peer-cert-file" = "",
     /// TLS between members: the key of --peer-cert-file
     "peer-key-file" = "",
-    /// The certificate to show when dialling members [--peer-cert-file]
+    /// The certificate to present when dialling members [--peer-cert-file]
     "peer-client-cert-file" = "",
     /// The key of --peer-client-cert-file
     "peer-client-key-file" = "",
-    /// Members must show a certificate from one of these authorities
+    /// Members must present a certificate from one of these CAs
     "peer-trusted-ca-file" = "",
-    /// Members must show a certificate when they dial
+    /// Members must present a certificate when they dial
     "peer-client-cert-auth" = "false",
     /// Revocation list for members' certificates
     "peer-crl-file" = "",
-    /// Common names, one of which a member's certificate must have
+    /// Common names allowed in a member's certificate
     "peer-cert-allowed-cn" = "",
-    /// Hosts, for one of which a member's certificate must be
+    /// Hosts allowed in a member's certificate
     "peer-cert-allowed-hostname" = "",
     /// Do not compare the hosts in a member's certificate with the address it dials from
     "peer-skip-client-san-verification" = "false",

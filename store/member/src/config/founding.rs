@@ -50,7 +50,7 @@ impl Founding {
         let advertised = values.list(FLAG)?;
         if advertised.is_empty() {
             return Err(ConfigError::new(format!(
-                "--{FLAG}: there is no address; allowed is http://HOST:PORT,..."
+                "--{FLAG}: no address is listed; expected http://HOST:PORT,..."
             )));
         }
         let state = match values.get("initial-cluster-state") {
@@ -58,7 +58,7 @@ impl Founding {
             "existing" => ClusterState::Existing,
             other => {
                 return Err(ConfigError::new(format!(
-                    "--initial-cluster-state={other}: allowed is new or existing"
+                    "--initial-cluster-state={other}: expected new or existing"
                 )));
             }
         };

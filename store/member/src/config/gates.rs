@@ -33,7 +33,7 @@ pub(super) fn switches(value: &str) -> Result<Vec<(&'static str, String)>, Confi
                     Ok(("experimental-inner-gates", set.trim().to_owned()))
                 }
                 None => Err(ConfigError::new(format!(
-                    "--feature-gates={value}: there is no gate {name}; there are {}",
+                    "--feature-gates={value}: unknown gate {name}; known gates: {}",
                     names()
                 ))),
             }

@@ -18,7 +18,7 @@ pub fn usage(name: &str) -> String {
     for flag in honoured().filter(|flag| matches!(flag.support, Support::Honoured)) {
         write_flag(&mut text, flag);
     }
-    text.push_str("\nThe protocols (--protocol), each with the flags that it has for itself:\n");
+    text.push_str("\nProtocols (--protocol) and their flags:\n");
     for served in PROTOCOLS {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "\n  {:<36} {}", served.row.name, served.row.about);
@@ -27,8 +27,8 @@ pub fn usage(name: &str) -> String {
         }
     }
     text.push_str(
-        "\nAll other flags of etcd 3.4 to 3.7 are known by name: they are accepted at values that change\n\
-         nothing, and refused with the reason at others. --version prints the version.\n",
+        "\nAll other flags of etcd 3.4 to 3.7 are recognized: a value that changes nothing is accepted, \
+         any\nother is refused with a reason. --version prints the version.\n",
     );
     text
 }

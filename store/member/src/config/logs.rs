@@ -93,7 +93,7 @@ impl Logging {
 fn outputs(values: &Values) -> Result<LogOutputs, ConfigError> {
     let wrong = |why: &str| {
         ConfigError::new(format!(
-            "--{OUTPUTS}={}: {why}; allowed is stderr, stdout or files, separated by commas",
+            "--{OUTPUTS}={}: {why}; expected stderr, stdout or files, separated by commas",
             values.get(OUTPUTS)
         ))
     };
@@ -110,7 +110,7 @@ fn outputs(values: &Values) -> Result<LogOutputs, ConfigError> {
         }
     }
     if all.is_empty() {
-        return Err(wrong("there is no destination"));
+        return Err(wrong("no destination is listed"));
     }
     let rotates = values.boolean("enable-log-rotation")?;
     let files = all.iter().filter(|output| matches!(output, LogOutput::File(_))).count();
@@ -124,14 +124,14 @@ fn outputs(values: &Values) -> Result<LogOutputs, ConfigError> {
 fn rotation(text: &str) -> Result<Rotation, ConfigError> {
     let wrong = |why: &str| {
         ConfigError::new(format!(
-            "--{ROTATION}={text}: {why}; allowed is {{\"maxsize\": MEGABYTES, \"maxage\": DAYS, \"maxbackups\": NUMBER}}"
+            "--{ROTATION}={text}: {why}; expected {{\"maxsize\": MEGABYTES, \"maxage\": DAYS, \"maxbackups\": NUMBER}}"
         ))
     };
     let read: Value = serde_json::from_str(text).map_err(|error| wrong(&error.to_string()))?;
-    let Value::Object(keys) = read else { return Err(wrong("this is no JSON object")) };
+    let Value::Object(keys) = read else { return Err(wrong("not a JSON object")) };
     let number = |key: &str| match keys.get(key) {
         None => Ok(0),
-        Some(value) => value.as_u64().ok_or_else(|| wrong(&format!("{key} is no whole number from 0 on"))),
+        Some(value) => value.as_u64().ok_or_else(|| wrong(&format!("{key} is not a non-negative integer"))),
     };
     let (megabytes, days, files) = (number("maxsize")?, number("maxage")?, number("maxbackups")?);
     // Without a size it is the default one, as in etcd.

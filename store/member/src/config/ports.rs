@@ -58,7 +58,7 @@ impl Ports {
                     Place::Tcp(socket) => socket,
                     Place::Unix(path) if paths.insert(path.clone()) => continue,
                     Place::Unix(_) => {
-                        return Err(ConfigError::new(format!("--{flag}: '{address}' is taken already")));
+                        return Err(ConfigError::new(format!("--{flag}: '{address}' is already in use")));
                     }
                 };
                 let is_tls = address.scheme.is_tls();
@@ -74,7 +74,7 @@ impl Ports {
                 });
                 if let Some((_, other, _)) = clash {
                     return Err(ConfigError::new(format!(
-                        "--{flag}: '{address}': port {} is taken by --{other} already; each needs its own",
+                        "--{flag}: '{address}': port {} is already used by --{other}; each needs its own",
                         socket.port()
                     )));
                 }
@@ -89,13 +89,13 @@ fn client_addresses(values: &Values) -> Result<(Vec<Address>, Vec<Address>), Con
     let listen = values.bind_list("listen-client-urls")?;
     if values.is_set("listen-client-urls") && !values.is_set("advertise-client-urls") {
         return Err(ConfigError::new(
-            "--advertise-client-urls is required when --listen-client-urls is set: where do clients reach this member?",
+            "--advertise-client-urls is required when --listen-client-urls is set: it gives clients the address of this member",
         ));
     }
     let advertise = values.list("advertise-client-urls")?;
     if advertise.is_empty() {
         return Err(ConfigError::new(
-            "--advertise-client-urls: there is no address; allowed is http://HOST:PORT,...",
+            "--advertise-client-urls: no address is listed; expected http://HOST:PORT,...",
         ));
     }
     Ok((listen, advertise))

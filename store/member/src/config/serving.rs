@@ -46,7 +46,7 @@ impl Serving {
     pub(super) fn read(values: &Values, election_timeout: Duration) -> Result<Serving, ConfigError> {
         let progress_interval = values.duration("watch-progress-notify-interval")?;
         if progress_interval < Duration::from_millis(100) {
-            return Err(ConfigError::new("--watch-progress-notify-interval: allowed is at least 100ms"));
+            return Err(ConfigError::new("--watch-progress-notify-interval: expected at least 100ms"));
         }
         let calls = service::Options {
             auth: auth::options(values)?,
@@ -95,7 +95,7 @@ fn tracing(values: &Values) -> Result<Option<TraceOptions>, ConfigError> {
     let collector = values.get(ADDRESS);
     // As an address without a scheme.
     if collector.contains("://") || Address::parse(ADDRESS, &format!("http://{collector}")).is_err() {
-        return Err(ConfigError::new(format!("--{ADDRESS}={collector}: allowed is HOST:PORT")));
+        return Err(ConfigError::new(format!("--{ADDRESS}={collector}: expected HOST:PORT")));
     }
     Ok(Some(TraceOptions {
         collector: collector.to_owned(),

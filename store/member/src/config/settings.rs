@@ -88,7 +88,7 @@ impl Settings {
         let name = values.get("name").to_owned();
         if name.is_empty() || name.contains([',', '=']) || name.chars().any(char::is_control) {
             return Err(ConfigError::new(format!(
-                "--name='{name}': allowed is a non-empty name without commas, equals signs and control characters"
+                "--name='{name}': expected a non-empty name without commas, equals signs and control characters"
             )));
         }
         let ports = Ports::read(values)?;
@@ -142,7 +142,7 @@ impl SnapshotSpacing {
     fn read(values: &Values) -> Result<SnapshotSpacing, ConfigError> {
         if values.integer("max-snapshots", 0, i64::MAX)? == 1 {
             return Err(ConfigError::new(
-                "--max-snapshots=1: allowed is 0 (no bound) or at least 2, for one may be on its way to disk",
+                "--max-snapshots=1: expected 0 (unlimited) or at least 2, because one may be in progress",
             ));
         }
         let commands = values.integer("snapshot-count", 1, i64::MAX)?.unsigned_abs();
@@ -162,7 +162,7 @@ fn protocol(values: &Values) -> Result<(&'static ServedProtocol, Chosen), Config
     let stranger = |name: &&str| !served.row.flags.iter().any(|flag| flag.name == *name);
     if let Some(flag) = set.iter().copied().find(stranger) {
         return Err(ConfigError::new(format!(
-            "--{flag} is a flag of --protocol={}, and means nothing to --protocol={}",
+            "--{flag} is a flag of --protocol={}, and does not apply to --protocol={}",
             protocol::owners(flag).join(", "),
             served.row.name
         )));

@@ -55,8 +55,8 @@ fn bad_values_are_named() {
         ("--initial-cluster=default=http://h:1", "must be the same"),
         ("--initial-cluster=default=http://localhost:2380,b=http://localhost:2380", "both"),
         ("--initial-cluster-state=old", "new or existing"),
-        ("--protocol=zab", "allowed is raft"),
-        ("--log-level=loud", "allowed is debug"),
+        ("--protocol=zab", "expected raft"),
+        ("--log-level=loud", "expected debug"),
         ("--watch-progress-notify-interval=1ms", "at least 100ms"),
         ("--name=", "non-empty"),
         ("--pre-vote=maybe", "true or false"),
@@ -70,15 +70,15 @@ fn bad_values_are_named() {
         ("--peer-cert-allowed-cn=a --peer-trusted-ca-file=ca", "needs TLS"),
         (
             "--listen-peer-urls=https://127.0.0.1:1 --peer-cert-allowed-hostname=a",
-            "no certificate is demanded",
+            "no certificate is required",
         ),
         (
             "--listen-metrics-urls=https://127.0.0.1:1 --auto-tls --client-crl-file=crl",
-            "no certificate is demanded",
+            "no certificate is required",
         ),
         (
             "--listen-peer-urls=https://127.0.0.1:1 --peer-client-cert-auth --peer-cert-allowed-cn=,",
-            "no name in it",
+            "lists no name",
         ),
         (
             "--listen-peer-urls=https://127.0.0.1:1 --peer-auto-tls --peer-trusted-ca-file=ca",
@@ -89,7 +89,7 @@ fn bad_values_are_named() {
             "needs a certificate",
         ),
         ("--tls-min-version=TLS1.0", "TLS1.2 or TLS1.3"),
-        ("--peer-cert-allowed-cn=a --peer-cert-allowed-hostname=b", "exclude one another"),
+        ("--peer-cert-allowed-cn=a --peer-cert-allowed-hostname=b", "mutually exclusive"),
     ];
     for (line, why) in many {
         let words: Vec<&str> = line.split(' ').collect();

@@ -23,8 +23,7 @@ const fn always(name: &'static str, lacks: &'static str) -> Flag {
     Flag { kind: Kind::Switch, ..only(name, &["true"], lacks) }
 }
 
-const DISCOVERY: &str =
-    "version 2 of the discovery service is gone: use --discovery-token, --discovery-srv or --initial-cluster";
+const DISCOVERY: &str = "version 2 of the discovery service is not supported: use --discovery-token, --discovery-srv or --initial-cluster";
 
 /// The flags that are refused at other values.
 const REFUSED: &[Flag] = &[
@@ -43,7 +42,7 @@ const REFUSED: &[Flag] = &[
 
 /// The flags that change nothing: etcd's inner workings, or something that Synod does otherwise.
 const TOLD: &[Flag] = told! {
-    /// what is kept for members that lag is bounded in bytes, not in entries
+    /// the log kept for lagging members is bounded in bytes, not in entries
     "snapshot-catchup-entries" = "5000",
     "experimental-snapshot-catchup-entries" = "5000",
     /// the log keeps exactly the segments that a restart needs
@@ -60,10 +59,10 @@ const TOLD: &[Flag] = told! {
     "memory-mlock" = "false",
     /// clients may ping as often as they like
     "grpc-keepalive-min-time" = "5s",
-    /// a silent client is pinged after 60 s, and given up after 90 s
+    /// a silent client is pinged after 60 s, and disconnected after 90 s
     "grpc-keepalive-interval" = "2h",
     "grpc-keepalive-timeout" = "20s",
-    /// a member that takes nothing for 10 s, or says nothing for 15 s, is dialled anew
+    /// a peer connection is reopened after 10 s without progress, or 15 s of silence
     "raft-read-timeout" = "5s",
     "raft-write-timeout" = "5s",
     /// compaction paces itself
@@ -76,11 +75,11 @@ const TOLD: &[Flag] = told! {
     /// leases always keep their remaining time when the leader changes
     "experimental-enable-lease-checkpoint" = "false",
     "experimental-enable-lease-checkpoint-persist" = "false",
-    /// every acknowledged write is on disk all the same
+    /// every acknowledged write is still synced to disk
     "unsafe-no-fsync" = "false",
     /// there is no Go runtime to profile: use perf, which finds the symbols
     "enable-pprof" = "false",
-    /// downgrades are not supported, and not looked for
+    /// downgrades are not supported
     "downgrade-check-time" = "5s",
     "experimental-downgrade-check-time" = "5s",
     /// the JSON gateway needs no connection to its own member, and so no certificate

@@ -81,7 +81,7 @@ fn auto_compaction(values: &Values) -> Result<AutoCompaction, ConfigError> {
                 }
                 Ok(_) => {
                     return Err(ConfigError::new(format!(
-                        "--{FLAG}={text}: allowed is a number of hours from 0 on, or a span such as 5m"
+                        "--{FLAG}={text}: expected a non-negative number of hours, or a duration such as 5m"
                     )));
                 }
                 Err(_) => values::duration(FLAG, text)?,

@@ -151,7 +151,7 @@ impl Values {
 
 /// The error for a value that is not one of a few words.
 pub(super) fn one_of(flag: &str, value: &str, allowed: &str) -> ConfigError {
-    ConfigError::new(format!("--{flag}={value}: allowed is {allowed}"))
+    ConfigError::new(format!("--{flag}={value}: expected {allowed}"))
 }
 
 /// Refuses a value that would not be true of Synod.

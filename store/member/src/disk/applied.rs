@@ -102,7 +102,7 @@ impl State {
         if let Err(error) = self.file.write_all_at(&encode(at, self.sequence), 0)
             && !std::mem::replace(&mut self.failed, true)
         {
-            tracing::warn!(%error, file = NAME, "cannot note how far the state has come; the log notes it with its next write");
+            tracing::warn!(%error, file = NAME, "cannot record the applied index; it will be recorded with the next log write");
         }
     }
 }

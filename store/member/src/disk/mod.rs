@@ -19,6 +19,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use synod_core::{Frozen, Index, Lsn, NodeId, Wire};
+use synod_net::{Histogram, priority};
 use synod_node::DiskEvent;
 use synod_replica::{Piece, TransferId};
 use synod_wal::{Incoming, Log, LogError, Snapshots, Superseded};
@@ -26,8 +27,6 @@ use synod_wal::{Incoming, Log, LogError, Snapshots, Superseded};
 pub(crate) use self::applied::AppliedFile;
 use self::queue::{Queue, Woken};
 use crate::node::inbox::{Event, Inbox};
-use synod_front::metrics::Histogram;
-use synod_front::priority;
 
 /// Bytes of records that are collected for one sync.
 const UNSYNCED_BYTES_MAX: usize = 64 << 20;
@@ -265,14 +264,14 @@ impl<R: Wire, F> LogKeeper<R, F> {
                 Woken::Closed => {
                     self.log.note_applied(self.applied.noted());
                     if let Err(error) = self.log.mark() {
-                        tracing::error!(%error, "the log could not be closed in good order");
+                        tracing::error!(%error, "the log could not be closed cleanly");
                     }
                     self.applied.sync();
                     return;
                 }
             };
             if let Err(error) = result {
-                tracing::error!(%error, "the log has failed: nothing is acknowledged any more");
+                tracing::error!(%error, "the log has failed: no further writes will be acknowledged");
                 let _ = self.inbox.push(Event::DiskFailed(error.to_string()));
                 return;
             }
@@ -294,7 +293,7 @@ impl<R: Wire, F> LogKeeper<R, F> {
                 },
                 LogJob::FinishCheckpoint { at, records } => match self.log.finish_checkpoint(at, &records) {
                     Err(error @ LogError::NoSpace { .. }) => {
-                        tracing::warn!(%error, "the log does not start anew yet")
+                        tracing::warn!(%error, "log rotation is postponed")
                     }
                     other => {
                         if let Some(superseded) = other? {
@@ -396,13 +395,13 @@ impl<F: Frozen> Saver<F> {
             for job in jobs.drain(..) {
                 let notice = match job {
                     SnapshotJob::Save { at, frozen } => self.save(at, frozen).unwrap_or_else(|error| {
-                        tracing::error!(%error, "cannot save a snapshot; trying again");
+                        tracing::error!(%error, "cannot save a snapshot; retrying");
                         DiskEvent::SaveFailed
                     }),
                     SnapshotJob::Stage(piece) => {
                         let (from, transfer) = (piece.from, piece.transfer);
                         self.stage(piece).unwrap_or_else(|error| {
-                            tracing::error!(peer = %from, %error, "cannot take a peer's snapshot");
+                            tracing::error!(peer = %from, %error, "cannot receive a peer's snapshot");
                             self.incoming = None;
                             DiskEvent::StageFailed(from, transfer)
                         })
@@ -413,7 +412,7 @@ impl<F: Frozen> Saver<F> {
                     }
                     SnapshotJob::Remove(superseded) => {
                         if let Err(error) = superseded.remove() {
-                            tracing::warn!(%error, "old files stay until the next start");
+                            tracing::warn!(%error, "cannot delete old files; they remain until the next start");
                         }
                         continue;
                     }
@@ -446,7 +445,7 @@ impl<F: Frozen> Saver<F> {
         }
         let current = self.incoming.take_if(|(who, which, _)| *who == from && *which == transfer);
         let Some((_, _, mut incoming)) = current else {
-            let what = "a piece without its beginning".to_owned();
+            let what = "a chunk arrived without the start of its snapshot".to_owned();
             return Err(LogError::NotAsSent { at: piece.at, what });
         };
         incoming.append(piece.offset, &piece.data)?;

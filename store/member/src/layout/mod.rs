@@ -161,7 +161,7 @@ pub(crate) fn settle(data_dir: &Path, _: &LayoutLock) -> Result<(), MemberError>
             }
             if staged.state.exists() {
                 return Err(FolderError::Mismatch(format!(
-                    "{} is what an interrupted restore or upgrade has left: delete it, and restore the snapshot again",
+                    "{} was left by an interrupted restore or upgrade: delete it, and restore the snapshot again",
                     staged.state.display()
                 ))
                 .into());

@@ -15,12 +15,12 @@ use synod_front::background::run_long;
 use synod_front::contract::{Call, Level};
 use synod_front::values::Address;
 use synod_kv::op::{Alarm, AlarmAction, AlarmKind, Op};
+use synod_net::PeerSecurity;
 use tokio::time::sleep;
 
+use super::peer_port::HASH_PAGE;
 use super::{Handle, joining};
 use crate::config::CorruptionChecks;
-use crate::transport::HASH_PAGE;
-use crate::transport::secure::PeerSecurity;
 
 /// How long a member may take to hash its history.
 const HASH_MAX: Duration = Duration::from_secs(60);
@@ -121,8 +121,8 @@ fn is_comparable(node: &Handle) -> bool {
 pub(crate) async fn check_first(node: &Handle, security: &PeerSecurity) -> Result<(), String> {
     if is_comparable(node) && compare(node, security, 0).await.contains(&node.identity().member) {
         return Err(
-            "--initial-corrupt-check: this member's data differs from the other members': remove it from the cluster, \
-             and add it anew with an empty data folder"
+            "--initial-corrupt-check: this member's data differs from the other members': remove it from \
+             the cluster, and add it again with an empty data directory"
                 .to_owned(),
         );
     }

@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use synod_core::NodeId;
+use synod_net::PeerSecurity;
 use tokio::time::{Instant, sleep};
 
 use super::joining;
 use crate::config::Settings;
 use crate::folder::Membership;
-use crate::transport::secure::PeerSecurity;
 
 /// The pause between two attempts to reach the founder.
 const RETRY: Duration = Duration::from_millis(250);
@@ -40,7 +40,7 @@ pub(super) async fn must_join(settings: &Settings, security: &PeerSecurity) -> b
         if Instant::now() >= report_at {
             tracing::warn!(
                 founder,
-                "waiting for the founder; if it is gone, start with --initial-cluster-state=existing"
+                "waiting for the founder; if it no longer exists, start with --initial-cluster-state=existing"
             );
             report_at = Instant::now() + REPORT;
         }

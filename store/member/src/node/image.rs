@@ -11,8 +11,8 @@ use synod_core::Frozen;
 use synod_etcd_files::image as etcd;
 use synod_front::backend::Image;
 use synod_front::outcome::Failure;
-use synod_front::priority;
 use synod_kv::snapshot::FrozenStore;
+use synod_net::priority;
 use tokio::sync::mpsc;
 
 use super::inbox::Answer;
@@ -26,7 +26,7 @@ const PIECE_BYTES: usize = 64 << 10;
 const PIECE_PAUSE: Duration = Duration::from_micros(500);
 /// Versions counted in one step.
 const VERSIONS_AT_ONCE: usize = 10_000;
-/// Pieces of a saved snapshot that are made ahead of the client that reads it.
+/// Pieces of a saved snapshot that are prepared ahead of the client that reads it.
 const PIECES_MAX: usize = 2;
 
 /// Writes the snapshot to a writer.
@@ -81,7 +81,7 @@ fn send(answer: Answer<Image>, plan: impl FnOnce() -> io::Result<(u64, Make)> + 
     };
     // If no thread can be started, the dropped channel tells the client.
     if let Err(error) = std::thread::Builder::new().name("image".to_owned()).spawn(work) {
-        tracing::error!(%error, "no thread for an image of the state");
+        tracing::error!(%error, "cannot start a thread for a snapshot of the state");
     }
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use serde_json::Value;
 use synod_core::NodeId;
 use synod_front::values::Address;
+use synod_net::PeerSecurity;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -21,7 +22,6 @@ use crate::config::{ClusterState, Settings};
 use crate::error::MemberError;
 use crate::folder::Membership;
 use crate::protocol::DiskLoss;
-use crate::transport::secure::PeerSecurity;
 
 /// How long another member may take to answer a joining one, until the next is asked.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -70,7 +70,7 @@ pub(crate) async fn find(
         if !differs.is_empty() {
             tracing::warn!(
                 differs = differs.join("; "),
-                "the data folder knows the cluster: flags that say otherwise mean nothing"
+                "using the cluster configuration in the data directory; ignoring flags that differ"
             );
         }
         return Ok(known);
@@ -107,9 +107,10 @@ pub(super) async fn members_at(address: &Address, security: &PeerSecurity) -> Op
 /// The error for a member that lost its data.
 fn lost(settings: &Settings, id: NodeId) -> MemberError {
     MemberError::Join(format!(
-        "{} is empty, but member {id} has run before, and its promises and votes are gone with its data: it must not vote again \
-         under its old name. Remove it (etcdctl member remove {id}), add it anew (etcdctl member add {} --peer-urls=...), and start \
-         it with --initial-cluster-state=existing",
+        "{} is empty, but member {id} has run before, and its promises and votes were lost with its \
+         data: it must not vote again under its old ID. Remove it (etcdctl member remove {id}), add it \
+         again (etcdctl member add {} --peer-urls=...), and start it with \
+         --initial-cluster-state=existing",
         settings.data_dir.display(),
         settings.name
     ))
@@ -192,7 +193,7 @@ async fn join(
 async fn any_page(others: &[&Address], security: &PeerSecurity) -> Result<Page, MemberError> {
     if others.is_empty() {
         return Err(MemberError::Join(
-            "--initial-cluster-state=existing: --initial-cluster names nobody to ask; it must list the running members, too"
+            "--initial-cluster-state=existing: --initial-cluster lists no other member; it must also list the running members"
                 .to_owned(),
         ));
     }
@@ -279,7 +280,7 @@ pub(super) async fn fetch(
     };
     let answer = timeout(patience, asking).await.map_err(|_| format!("no answer within {patience:?}"))?;
     let answer = answer.map_err(|error| error.to_string())?;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or("this is not HTTP")?;
+    let (head, body) = answer.split_once("\r\n\r\n").ok_or("the response is not HTTP")?;
     if head.split(' ').nth(1) != Some("200") {
         return Err(NOT_SYNOD.to_owned());
     }

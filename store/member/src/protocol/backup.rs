@@ -17,17 +17,17 @@ impl Served for PrimaryBackup {
         Flag::honoured(
             "replication",
             "sync",
-            "When a write is answered: sync, when every backup has it on disk; async, when the primary has",
+            "When a write is acknowledged: sync, once every backup has it on disk; async, once the primary has",
         ),
         Flag::honoured(
             "backup-timeout",
             "auto",
-            "How long a silent backup blocks writes (sync) before the view changes without it; auto: the election timeout",
+            "How long an unresponsive backup blocks writes (sync) before a view change removes it; auto: the election timeout",
         ),
         Flag::honoured(
             "after-loss",
             "refuse",
-            "Linearizable reads once a failover may have lost writes (async): refuse, or serve",
+            "Linearizable reads after a failover that may have lost writes (async): refuse or serve",
         ),
     ];
     const VARIANTS: &'static [Variant] = &[
@@ -63,12 +63,12 @@ impl Served for PrimaryBackup {
             "after a failover that may have lost acknowledged writes: refused, unless after-loss=serve";
         Offer {
             writes: Cell::Noted(
-                "answered when the primary alone has them on disk: a failover loses those that no backup had yet",
+                "acknowledged once the primary has them on disk: a failover loses writes that no backup has received",
             ),
             linearizable: Cell::Noted(LOST),
-            revisions: Cell::Noted("a failover may take back revisions: watches are then canceled"),
-            leases: Cell::Noted("a failover may take back grants and renewals that no backup had yet"),
-            users: Cell::Noted("a failover may take back that a right was revoked"),
+            revisions: Cell::Noted("a failover may roll back revisions: watches are then canceled"),
+            leases: Cell::Noted("a failover may roll back grants and renewals that no backup has received"),
+            users: Cell::Noted("a failover may roll back the revocation of a permission"),
             ..Offer::EVERYTHING
         }
     }

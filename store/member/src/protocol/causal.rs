@@ -17,27 +17,25 @@ impl Served for Causal {
     }
 
     fn offer(_: &Chosen) -> Offer {
-        const NO_ORDER: &str = "there is no single order of writes that a read could be up to date with";
+        const NO_ORDER: &str = "writes have no total order, so a read cannot be up to date with all of them";
         Offer {
             writes: Cell::Noted(
-                "answered when this member's own disk has them; of two that do not know of one another, one wins at all members",
+                "acknowledged once this member has them on disk; of two concurrent writes, the same one wins on all members",
             ),
             linearizable: Cell::No(NO_ORDER),
             sequential: Cell::No(NO_ORDER),
-            compares: Cell::No("what is compared may be different at another replica"),
-            revisions: Cell::No("each member counts what it delivers, in an order of its own"),
-            leases: Cell::No(
-                "there is no leader whose clock could end a lease, and no single order in which it would end",
-            ),
+            compares: Cell::No("the compared value may differ on another replica"),
+            revisions: Cell::No("each member numbers revisions in its own delivery order"),
+            leases: Cell::No("there is no leader to expire a lease, and no total order for the expiry"),
             reconfigure: Cell::Noted(
-                "there are no learners: a new member is a full one at once, and catches up by itself",
+                "there are no learners: a new member is a full member at once, and catches up by itself",
             ),
-            transfer: Cell::No("all members are equal, and none leads"),
+            transfer: Cell::No("all members are equal; there is no leader"),
             alarms: Cell::Noted(
-                "the list is empty: each member refuses writes by its own quota, and raising or lowering is refused",
+                "the list is empty: each member enforces its own quota, and alarms cannot be raised or disarmed",
             ),
             users: Cell::No(
-                "there is no single order of writes, so members would not agree which of them came before a right was revoked",
+                "writes have no total order, so members would disagree on which preceded the revocation of a permission",
             ),
             ..Offer::EVERYTHING
         }

@@ -27,7 +27,7 @@ impl Chosen {
         let mut chosen = Chosen::defaults(row);
         for (name, value) in given {
             let Some(flag) = row.flags.iter().find(|flag| flag.name == *name) else {
-                return Err(ConfigError::new(format!("--{name} is no flag of --protocol={}", row.name)));
+                return Err(ConfigError::new(format!("--{name} is not a flag of --protocol={}", row.name)));
             };
             if flag.kind == Kind::Switch {
                 values::boolean(name, value)?;
@@ -78,7 +78,7 @@ impl Chosen {
         let value = self.text(flag);
         allowed.iter().find(|(word, _)| *word == value).map(|(_, meaning)| *meaning).ok_or_else(|| {
             let words: Vec<_> = allowed.iter().map(|(word, _)| *word).collect();
-            ConfigError::new(format!("--{flag}={value}: allowed is {}", words.join(" or ")))
+            ConfigError::new(format!("--{flag}={value}: expected {}", words.join(" or ")))
         })
     }
 }

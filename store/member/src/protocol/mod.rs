@@ -111,7 +111,7 @@ pub struct Row {
 const LEASE_READS: Flag = Flag::honoured(
     "lease-reads",
     "false",
-    "Serve linearizable reads by the leader's lease, which needs clocks that run alike to a tenth",
+    "Serve linearizable reads under the leader's lease; clock rates must differ by at most 10%",
 );
 
 /// A setting of a protocol's flags that changes its guarantees.
@@ -244,7 +244,7 @@ impl std::fmt::Debug for ServedProtocol {
 pub fn find(name: &str) -> Result<&'static ServedProtocol, ConfigError> {
     PROTOCOLS.iter().find(|served| served.row.name == name).ok_or_else(|| {
         let names: Vec<_> = PROTOCOLS.iter().map(|served| served.row.name).collect();
-        ConfigError::new(format!("--protocol={name}: allowed is {}", names.join(", ")))
+        ConfigError::new(format!("--protocol={name}: expected {}", names.join(", ")))
     })
 }
 
@@ -270,7 +270,7 @@ impl Row {
             return Ok(());
         }
         Err(ConfigError::new(format!(
-            "--protocol={} cannot be founded with {members} member{}: allowed is {}",
+            "--protocol={} cannot be started with {members} member{}: expected {}",
             self.name,
             if members == 1 { "" } else { "s" },
             self.sizes.rule
@@ -311,6 +311,6 @@ mod tests {
     #[test]
     fn unknown_names_are_refused_with_the_list() {
         assert_eq!(find("raft").expect("it exists").row.name, "raft");
-        assert!(find("zab").expect_err("no such").to_string().contains("allowed is raft"));
+        assert!(find("zab").expect_err("no such").to_string().contains("expected raft"));
     }
 }

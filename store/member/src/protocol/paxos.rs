@@ -13,7 +13,7 @@ impl Served for Paxos {
     const FLAGS: &'static [Flag] = &[Flag::honoured(
         "jitter",
         "true",
-        "Wait for a random time before outbidding another proposer; without, two may duel for ever",
+        "Wait a random time before outbidding another proposer; otherwise two may compete forever",
     )];
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
@@ -26,6 +26,6 @@ impl Served for Paxos {
     }
 
     fn offer(_: &Chosen) -> Offer {
-        Offer { transfer: Cell::No("every member proposes, and none leads"), ..Offer::EVERYTHING }
+        Offer { transfer: Cell::No("every member proposes; there is no leader"), ..Offer::EVERYTHING }
     }
 }

@@ -26,7 +26,7 @@ impl Served for Pbft {
     const SIZES: Sizes = Sizes {
         usual: 4,
         possible: |members| members >= 4,
-        rule: "four or more: to bear f liars takes 3f + 1 members",
+        rule: "four or more: tolerating f Byzantine members takes 3f + 1",
     };
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
@@ -41,7 +41,7 @@ impl Served for Pbft {
         for (id, name, _) in from.founding {
             let Some(key) = by_name.get(name) else {
                 return Err(ConfigError::new(format!(
-                    "{}: there is no key of member {name}; every member of --initial-cluster needs a line NAME KEY",
+                    "{}: no key for member {name}; every member of --initial-cluster needs a line NAME KEY",
                     file.display()
                 )));
             };
@@ -51,7 +51,7 @@ impl Served for Pbft {
             by_name.keys().find(|name| !from.founding.iter().any(|(_, founder, _)| founder == *name))
         {
             return Err(ConfigError::new(format!(
-                "{}: {stranger} is no member of --initial-cluster",
+                "{}: {stranger} is not a member of --initial-cluster",
                 file.display()
             )));
         }
@@ -82,9 +82,9 @@ impl Served for Pbft {
     fn offer(_: &Chosen) -> Offer {
         Offer {
             reconfigure: Cell::No(
-                "pbft has no change of members: every member must hold the key of every other from the start",
+                "pbft does not support membership changes: every member must hold every other member's key from the start",
             ),
-            transfer: Cell::Noted("to the next member in the fixed order of primaries alone"),
+            transfer: Cell::Noted("only to the next member in the fixed order of primaries"),
             ..Offer::EVERYTHING
         }
     }

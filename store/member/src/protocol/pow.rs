@@ -21,7 +21,7 @@ const HASHES: u32 = 256;
 /// The largest `--mining-hashes`: more would keep clients waiting.
 const HASHES_MAX: i64 = 8192;
 
-/// The shortest `--block-spacing`: a block's time counts seconds and must pass the median of eleven, so a chain holds at
+/// The shortest `--block-spacing`: a block's timestamp is in seconds and must exceed the median of eleven, so a chain holds at
 /// most six blocks a second.
 const SPACING_MIN: Duration = Duration::from_millis(250);
 /// The longest `--block-spacing`.
@@ -39,17 +39,17 @@ impl Served for Pow {
         Flag::honoured(
             "confirmations",
             "3",
-            "Blocks that must stand on a write, its own counted, before it is answered",
+            "Confirmations (blocks, including its own) that a write needs before it is acknowledged",
         ),
         Flag::honoured(
             "block-spacing",
             "2s",
-            "How long all members together should take for a block; the same for all, and for good",
+            "Target time between blocks; must be the same on all members, and cannot be changed later",
         ),
         Flag::honoured(
             "mining-hashes",
             "256",
-            "Hashes that this member tries every 5 ms, when nothing else is to be done; 0: it only follows",
+            "Hashes that this member tries every 5 ms when idle; 0 disables mining",
         ),
     ];
 
@@ -81,7 +81,7 @@ impl Served for Pow {
 
     fn check_found(options: &Options, records: &[Record]) -> Result<(), ConfigError> {
         pow::check_chain_of(options, records).map_err(|wrong| {
-            ConfigError::new(format!("{wrong}; --block-spacing must be what it was at the start"))
+            ConfigError::new(format!("{wrong}; --block-spacing must keep its original value"))
         })
     }
 
@@ -92,32 +92,33 @@ impl Served for Pow {
 
     fn offer(flags: &Chosen) -> Offer {
         const WRITES: Cell = Cell::Noted(
-            "answered when its block has the number of confirmations that synod-confirmations in the response says, all of them on this \
-             member's disk; a chain with more work may still take it back, and then it is mined again",
+            "acknowledged once its block has the confirmations reported in the response's \
+             synod-confirmations, all on this member's disk; a chain with more work may still roll it \
+             back, and it is then mined again",
         );
         const TAKEN_BACK: &str =
-            "a reorganisation may take back what a session has seen; ask for an eventual read";
+            "a reorganisation may roll back what a session has seen; use an eventual read";
         Offer {
             writes: WRITES,
             groups: WRITES,
             compares: Cell::Noted(
-                "compared where its block stands in the chain; a reorganisation takes both back, and may decide otherwise",
+                "compared at its block's position in the chain; a reorganisation rolls back both steps, and may change the result",
             ),
             linearizable: Cell::No(
-                "finality is a probability, and a chain with more work may be on its way; ask for an eventual read",
+                "finality is probabilistic, and a chain with more work may still arrive; use an eventual read",
             ),
             sequential: Cell::No(TAKEN_BACK),
             causal: Cell::No(TAKEN_BACK),
-            revisions: Cell::Noted("a reorganisation takes back revisions: watches are then canceled"),
+            revisions: Cell::Noted("a reorganisation rolls back revisions: watches are then canceled"),
             leases: Cell::No(
-                "there is no leader whose clock could end a lease, and a block's time is what its miner says",
+                "there is no leader to expire a lease, and a block's timestamp is chosen by its miner",
             ),
             reconfigure: Cell::No(
-                "there is no membership to vote on; a member that has lost its disk starts with its old flags and an empty folder, and \
-                 catches up by itself",
+                "there is no membership to vote on; a member that has lost its disk restarts with its \
+                 old flags and an empty data directory, and catches up by itself",
             ),
-            transfer: Cell::No("all members mine, and none leads"),
-            users: Cell::No("a reorganisation may take back that a right was revoked"),
+            transfer: Cell::No("all members mine; there is no leader"),
+            users: Cell::No("a reorganisation may roll back the revocation of a permission"),
             confirmations: confirmations(flags).ok(),
             ..Offer::EVERYTHING
         }
@@ -138,7 +139,7 @@ fn spacing(flags: &Chosen) -> Result<Duration, ConfigError> {
         return Ok(spacing);
     }
     let text = flags.text("block-spacing");
-    Err(ConfigError::new(format!("--block-spacing={text}: allowed is a span from 250ms to 1h")))
+    Err(ConfigError::new(format!("--block-spacing={text}: expected a duration from 250ms to 1h")))
 }
 
 #[cfg(test)]
@@ -154,13 +155,13 @@ mod tests {
                 .expect("its own flags")
         };
         for (given, why) in [
-            ("--confirmations=0", "allowed is a whole number from 1 to 100"),
-            ("--confirmations=many", "allowed is a whole number from 1 to 100"),
-            ("--block-spacing=100ms", "allowed is a span from 250ms to 1h"),
+            ("--confirmations=0", "expected a whole number from 1 to 100"),
+            ("--confirmations=many", "expected a whole number from 1 to 100"),
+            ("--block-spacing=100ms", "expected a duration from 250ms to 1h"),
             ("--block-spacing=2", "the unit is missing"),
-            ("--block-spacing=2h", "allowed is a span from 250ms to 1h"),
-            ("--mining-hashes=-1", "allowed is a whole number from 0 to 8192"),
-            ("--mining-hashes=100000", "allowed is a whole number from 0 to 8192"),
+            ("--block-spacing=2h", "expected a duration from 250ms to 1h"),
+            ("--mining-hashes=-1", "expected a whole number from 0 to 8192"),
+            ("--mining-hashes=100000", "expected a whole number from 0 to 8192"),
         ] {
             let flag = given.trim_start_matches("--").split_once('=').expect("a flag and its value");
             let wrong = Pow::check(&chosen(&[flag])).expect_err("it is out of range").to_string();

@@ -10,11 +10,15 @@ use crate::flag::Flag;
 
 impl Served for Raft {
     const FLAGS: &'static [Flag] = &[
-        Flag::honoured("pre-vote", "true", "Ask before an election whether it could be won"),
+        Flag::honoured(
+            "pre-vote",
+            "true",
+            "Run a pre-vote before each election, to check that it could be won",
+        ),
         Flag::honoured(
             "initial-election-tick-advance",
             "true",
-            "Wait for a leader for a few heartbeats after the start, not for a whole election timeout",
+            "At startup, wait only a few heartbeats for a leader, not a full election timeout",
         ),
         LEASE_READS,
     ];

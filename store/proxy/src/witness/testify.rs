@@ -172,7 +172,7 @@ impl<B: Backend> Witness<B> {
         let bytes = request.len();
         let request = match ClientRequest::decode_all(request) {
             Ok(request) if request.is_a_clients() => request,
-            _ => return items.push(refused(number, "no client may wish for this")),
+            _ => return items.push(refused(number, "clients may not request this operation")),
         };
         if bytes > self.request_bytes_max + synod_front::grpc::OVERHEAD {
             return items.push(refused(number, "it is larger than --max-request-bytes"));
@@ -210,7 +210,7 @@ fn seconds(number: u64, outcome: Result<Option<i64>, Status>) -> Item {
 }
 
 fn malformed() -> Status {
-    Status::new(Code::InvalidArgument, "synod: this is not what a proxy of this version says")
+    Status::new(Code::InvalidArgument, "synod: not a valid message from a proxy of this version")
 }
 
 fn understood(body: Bytes) -> Result<Ask, Status> {
