@@ -6,20 +6,8 @@
 mod bench;
 mod check;
 mod claims;
-mod contract;
-mod ctl;
-mod demo;
-mod descriptors;
-mod discovery;
-mod keygen;
-mod log_file;
-mod logging;
-mod notify;
 mod play;
 mod progress;
-mod proxy;
-mod recover;
-mod serve;
 mod simulate;
 
 use std::ffi::OsString;
@@ -29,8 +17,9 @@ use std::process::ExitCode;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::check::CheckArgs;
-use crate::ctl::target::Target;
-use crate::ctl::words::{self, Dialect};
+use synod_ctl::target::Target;
+use synod_ctl::words::{self, Dialect};
+use synod_server::{contract, demo, descriptors, keygen, proxy, recover, serve};
 
 /// Run, break and prove consensus: a replicated key-value store that etcd's clients can use.
 #[derive(Parser)]
@@ -57,7 +46,7 @@ enum Command {
     Proxy(proxy::Options),
     Recover(recover::Options),
     #[command(flatten)]
-    Client(ctl::Command),
+    Client(synod_ctl::Command),
     #[command(flatten)]
     Claim(claims::Command),
     /// Print shell completions
@@ -79,7 +68,7 @@ enum Command {
     },
 }
 
-/// The commands that use the flags for cluster and output, besides those of [`ctl::Command`].
+/// The commands that use the flags for cluster and output, besides those of [`synod_ctl::Command`].
 const CLUSTER_COMMANDS: [&str; 3] = ["bench", "proxy", "check"];
 
 /// These commands talk to no cluster, but earlier versions accepted [`LEGACY_FLAGS`] after them, and scripts pass them.
@@ -88,7 +77,7 @@ const LEGACY_FLAGS: [&str; 3] = ["endpoints", "command_timeout", "write_out"];
 
 /// The command line. Only commands that talk to a cluster show the flags for that.
 fn command() -> clap::Command {
-    let of_cluster = ctl::Command::augment_subcommands(clap::Command::new(""));
+    let of_cluster = synod_ctl::Command::augment_subcommands(clap::Command::new(""));
     let names = of_cluster.get_subcommands().map(|command| command.get_name().to_owned());
     let flags = Target::augment_args(clap::Command::new(""));
     let flags: Vec<clap::Arg> = flags.get_arguments().cloned().collect();
@@ -135,8 +124,8 @@ fn main() -> ExitCode {
                 words[1..].iter().map(|word| word.to_string_lossy().into_owned()).collect();
             return serve::run(serve::Name::Etcd, &flags);
         }
-        Some("etcdctl") => return ctl::names::etcdctl(words),
-        Some("etcdutl") => return ctl::names::etcdutl(words),
+        Some("etcdctl") => return synod_ctl::names::etcdctl(words),
+        Some("etcdutl") => return synod_ctl::names::etcdutl(words),
         _ => {}
     }
     let cli = parse(words);
@@ -146,12 +135,12 @@ fn main() -> ExitCode {
         Command::Bench(options) => bench::run(&cli.target, &options),
         Command::Proxy(options) => proxy::run(&cli.target, &options),
         Command::Recover(options) => recover::run(&options),
-        Command::Client(command) => ctl::run(&cli.target, &command),
+        Command::Client(command) => synod_ctl::run(&cli.target, &command),
         Command::Claim(command) => claims::run(&command),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut command(), "synod", &mut script);
-            ctl::print::plain(&script);
+            synod_ctl::print::plain(&script);
             ExitCode::SUCCESS
         }
         Command::Man { folder } => man(&folder),
@@ -159,7 +148,7 @@ fn main() -> ExitCode {
         Command::Test(args) => synod_harness::run(&args),
         Command::Play(options) => play::run(&options),
         Command::Contract(options) => contract::run(&options),
-        Command::Check(CheckArgs { cluster: Some(check), .. }) => ctl::run_check(&cli.target, &check),
+        Command::Check(CheckArgs { cluster: Some(check), .. }) => synod_ctl::run_check(&cli.target, &check),
         Command::Check(args) => check::run(args).unwrap_or_else(|wrong| {
             eprintln!("synod check: {wrong:#}");
             ExitCode::from(2)
@@ -168,12 +157,6 @@ fn main() -> ExitCode {
     }
 }
 
-/// The exit status of a command that has ended; says on standard error what was wrong.
-fn ended(command: &str, outcome: anyhow::Result<()>) -> ExitCode {
-    let Err(wrong) = outcome else { return ExitCode::SUCCESS };
-    eprintln!("synod {command}: {wrong:#}");
-    ExitCode::FAILURE
-}
 
 /// Writes a page for the program and for each of its commands.
 fn man(folder: &Path) -> ExitCode {

@@ -15,10 +15,10 @@ use synod_api::etcdserverpb as pb;
 use synod_tls::client::ClientFiles;
 use synod_tls::{Rules, made};
 use tempfile::TempDir;
+use synod_client::tls;
 
 use crate::connect::call;
 use crate::process::{Usage, usage};
-use crate::tls;
 
 /// How long a cluster may take to serve.
 const START_MAX: Duration = Duration::from_secs(120);

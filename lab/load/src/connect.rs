@@ -1,4 +1,4 @@
-//! Opens connections, in the name of this process's user if it has one.
+//! Opens connections, as this process's user if it has one.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -7,21 +7,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use prost::Message;
 use synod_api::Method;
-use synod_api::etcdserverpb as pb;
+use synod_client::Client;
 
-use crate::client::{CallError, Client};
 use crate::connection::Connection;
-use crate::login;
 
 /// How long [`call`] waits for an answer.
 const CALL_MAX: Duration = Duration::from_secs(60);
 
 impl Connection {
-    /// Opens a connection, and authenticates it.
-    pub(crate) async fn connect(endpoint: SocketAddr) -> Result<Connection> {
-        log_in(Connection::open(endpoint).await?).await
-    }
-
     /// Opens `count` connections to the endpoints in turn. Unreachable endpoints are skipped and recorded in `refused`.
     ///
     /// # Errors
@@ -46,53 +39,6 @@ impl Connection {
             }
         }
         Ok(opened)
-    }
-}
-
-/// Authenticates a new connection, if there is a user.
-///
-/// # Errors
-/// [`CallError`] if the server refuses the user.
-async fn log_in(connection: Connection) -> Result<Connection> {
-    let endpoint = connection.endpoint;
-    let Some(login) = login::at(endpoint) else { return Ok(connection) };
-    let mut client = Client::new(connection);
-    let token = match login.token {
-        Some(token) => token,
-        None => match client.call::<pb::AuthenticateResponse>(Method::Authenticate, &login.request).await {
-            Ok(answer) => {
-                login::keep_token(endpoint, answer.token.clone());
-                answer.token
-            }
-            // Then the cluster does not ask for users, and the command works without one, as with etcdctl.
-            Err(CallError::Refused(words)) if words.contains("authentication is not enabled") => {
-                return Ok(client.into_connection());
-            }
-            Err(error) => return Err(error.into()),
-        },
-    };
-    let mut connection = client.into_connection();
-    connection.wire.set_token(token);
-    Ok(connection)
-}
-
-impl Client {
-    /// Connects to the first reachable endpoint; all requests carry `metadata`.
-    ///
-    /// # Errors
-    /// If no endpoint is reachable.
-    pub async fn connect(endpoints: &[SocketAddr], metadata: Vec<(String, String)>) -> Result<Client> {
-        let mut last = None;
-        for endpoint in endpoints {
-            match Connection::connect(*endpoint).await {
-                Ok(mut connection) => {
-                    connection.wire.set_metadata(metadata);
-                    return Ok(Client::new(connection));
-                }
-                Err(error) => last = Some(error),
-            }
-        }
-        Err(last.unwrap_or_else(|| anyhow!("no endpoint is given")))
     }
 }
 

@@ -7,8 +7,8 @@ use anyhow::Result;
 use bytes::Bytes;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_client::Client;
 
-use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::connect::call;
 use crate::disk_probe::DiskProbe;

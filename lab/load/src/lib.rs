@@ -1,6 +1,6 @@
 //! The load generator: measures the throughput and latency of an etcd v3 endpoint, and the resources that it uses.
 //!
-//! It has a minimal gRPC client of its own, because on a small machine the generator competes with the server for CPU.
+//! For the load it has minimal gRPC code of its own, because on a small machine the generator competes with the server for CPU.
 //! There are two modes:
 //!
 //! - *closed loop*: a fixed number of requests is in flight; each completion starts the next one. Measures throughput.
@@ -13,10 +13,9 @@
 //! | `workload` | generates requests: keys, values, methods |
 //! | `wire` | an HTTP/2 connection with many streams, without a socket |
 //! | `connection` | a connection with its socket |
-//! | `connect`, `login`, `tls` | opens connections, as which user, and with which certificates |
+//! | `connect` | opens connections |
 //! | `drive` | runs closed and open loops |
 //! | `fill` | writes the keys for a run's reads in advance |
-//! | `client` | single calls, for commands |
 //! | `watch` | watchers, and the latency of their events |
 //! | `pace` | a precise timer |
 //! | `measure` | histograms, and throughput by second |
@@ -32,7 +31,6 @@
 //! | `history` | a run's history for `synod check` |
 //! | `report`, `html`, `units` | results as text, JSON and a page with plots |
 
-pub mod client;
 pub mod cluster;
 pub mod compare;
 mod connect;
@@ -45,7 +43,6 @@ mod fill;
 mod greedy;
 mod history;
 pub mod html;
-pub mod login;
 pub mod measure;
 mod memory;
 mod pace;
@@ -57,7 +54,6 @@ mod results;
 mod rows;
 pub mod stores;
 pub mod timeline;
-pub mod tls;
 mod units;
 pub mod watch;
 mod wire;

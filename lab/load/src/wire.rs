@@ -66,9 +66,7 @@ pub(crate) struct Wire {
     /// Requests that wait for flow control.
     waiting: VecDeque<(u32, Bytes, bool)>,
     owed: u32,
-    /// Additional fields of every request.
-    metadata: Vec<(String, String)>,
-    /// Who calls.
+    /// The user's token.
     token: Option<String>,
 }
 
@@ -112,14 +110,9 @@ impl Wire {
             streams_max: usize::MAX,
             waiting: VecDeque::new(),
             owed: 0,
-            metadata: Vec::new(),
+
             token: None,
         }
-    }
-
-    /// Sets additional fields for all further requests; names in lower case.
-    pub(crate) fn set_metadata(&mut self, metadata: Vec<(String, String)>) {
-        self.metadata = metadata;
     }
 
     /// Sets the token of all further requests.
@@ -165,9 +158,6 @@ impl Wire {
         self.put_field(":authority", &authority);
         self.put_field("content-type", "application/grpc");
         self.put_field("te", "trailers");
-        for (name, value) in &self.metadata {
-            put_literal(&mut self.out, name.as_bytes(), value.as_bytes());
-        }
         if let Some(token) = self.token.take() {
             // The table remembers it: it is the same for all requests.
             self.put_field("token", &token);
@@ -209,11 +199,6 @@ impl Wire {
             }
             _ => put_literal(&mut self.out, name.as_bytes(), value.as_bytes()),
         }
-    }
-
-    /// Sends another message on the stream of the last call.
-    pub(crate) fn add(&mut self, framed: Bytes) {
-        self.send(self.next_stream.saturating_sub(2), framed, false);
     }
 
     fn send(&mut self, id: u32, bytes: Bytes, is_last: bool) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use prost::Message;
 use synod_api::Method;
-use synod_load::client::{CallError, Client as Connection};
+use synod_client::{CallError, Client as Connection};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::time::timeout;

@@ -17,8 +17,8 @@ use futures_util::future::try_join_all;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_core::Rng;
+use synod_client::Client;
 
-use crate::client::Client;
 use crate::cluster::{Cluster, Contender};
 use crate::measure::Meter;
 use crate::process::usage;

@@ -1,0 +1,254 @@
+//! Unary and streaming calls on one HTTP/2 connection.
+
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::ops::ControlFlow;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use anyhow::{Result, anyhow};
+use bytes::{BufMut, Bytes, BytesMut};
+use h2::client::{Connection, SendRequest};
+use h2::{PingPong, SendStream};
+use prost::Message;
+use synod_api::{Method, Shape};
+use tokio::io::BufWriter;
+use tokio::sync::mpsc;
+
+use crate::keep_alive::Pinger;
+use crate::response::{PREFIX, Response};
+use crate::transport::{self, Transport};
+use crate::{CallError, is_token_refusal, login};
+
+/// The receive window of the connection and of each stream: enough for a snapshot to fill a link between regions.
+const WINDOW: u32 = 16 << 20;
+/// The memory for small DATA frames that were read but not yet processed. A watch that catches up gets more of them at
+/// once than `h2` allows by default.
+const SMALL_FRAMES_BYTES_MAX: usize = 64 << 20;
+
+/// A connection for consecutive calls.
+///
+/// It has no background task: it reads and writes only during a call, and dropping it closes the socket at once, which
+/// cancels a call on the server.
+pub struct Client {
+    endpoint: SocketAddr,
+    /// `None` once it has ended.
+    connection: Option<Box<Connection<BufWriter<Transport>>>>,
+    requests: SendRequest<Bytes>,
+    pings: PingPong,
+    metadata: Vec<(String, String)>,
+    token: Option<String>,
+    message_bytes_max: usize,
+}
+
+impl Client {
+    /// Connects to the first reachable endpoint, and logs in if a user is [registered](login::register). All requests
+    /// carry `metadata`.
+    ///
+    /// # Errors
+    /// If no endpoint is reachable; [`CallError`] if the login fails.
+    pub async fn connect(endpoints: &[SocketAddr], metadata: Vec<(String, String)>) -> Result<Client> {
+        let mut last = anyhow!("no endpoint is given");
+        for &endpoint in endpoints {
+            let connecting = async {
+                let mut client = Client::new(endpoint, transport::open(endpoint).await?).await?;
+                client.token = login::log_in(&mut client).await?;
+                Ok(client)
+            };
+            match connecting.await {
+                Ok(client) => return Ok(Client { metadata, ..client }),
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    /// A client on an open socket, without a user.
+    ///
+    /// # Errors
+    /// If HTTP/2 cannot be started on the socket.
+    pub async fn new(endpoint: SocketAddr, socket: Transport) -> Result<Client> {
+        let (requests, mut connection) = h2::client::Builder::new()
+            .enable_push(false)
+            .initial_window_size(WINDOW)
+            .initial_connection_window_size(WINDOW)
+            .data_frame_budget(SMALL_FRAMES_BYTES_MAX)
+            // The preface leaves together with the first request. If a server rejects the client's certificate, a second
+            // write could fail before its TLS alert is read.
+            .handshake(BufWriter::new(socket))
+            .await?;
+        let pings = connection.ping_pong().expect("a new connection has its handle for pings");
+        Ok(Client {
+            endpoint,
+            connection: Some(Box::new(connection)),
+            requests,
+            pings,
+            metadata: Vec::new(),
+            token: None,
+            message_bytes_max: usize::MAX,
+        })
+    }
+
+    /// The endpoint of this connection.
+    #[must_use]
+    pub fn endpoint(&self) -> SocketAddr {
+        self.endpoint
+    }
+
+    /// The metadata of all requests.
+    #[must_use]
+    pub fn metadata(&self) -> &[(String, String)] {
+        &self.metadata
+    }
+
+    /// Sets the metadata of all further requests; names in lower case.
+    pub fn set_metadata(&mut self, metadata: Vec<(String, String)>) {
+        self.metadata = metadata;
+    }
+
+    /// Fails any further call that receives a message of more than `bytes`. By default there is no limit.
+    pub fn set_message_limit(&mut self, bytes: usize) {
+        self.message_bytes_max = bytes;
+    }
+
+    /// A unary call.
+    ///
+    /// # Errors
+    /// The reason why it failed.
+    pub async fn call<M: Message + Default>(
+        &mut self,
+        method: Method,
+        request: &impl Message,
+    ) -> Result<M, CallError> {
+        let mut first = None;
+        let keep_first = |message| {
+            first.get_or_insert(message);
+            Ok(ControlFlow::Continue(()))
+        };
+        self.exchange(method, request, true, |_, _| {}, keep_first).await?;
+        decode(first.unwrap_or_default())
+    }
+
+    /// A streaming call, until it ends or `on` breaks.
+    ///
+    /// # Errors
+    /// The status of a failed call.
+    pub async fn stream<R: Message, M: Message + Default>(
+        &mut self,
+        method: Method,
+        request: &R,
+        on: impl FnMut(M) -> ControlFlow<()>,
+    ) -> Result<(), CallError> {
+        self.converse(method, request, &mut mpsc::unbounded_channel::<R>().1, on).await
+    }
+
+    /// As [`Client::stream`]; the requests in `more` are sent as they come.
+    ///
+    /// # Errors
+    /// The status of a failed call.
+    pub async fn converse<R: Message, M: Message + Default>(
+        &mut self,
+        method: Method,
+        request: &R,
+        more: &mut mpsc::UnboundedReceiver<impl Into<R>>,
+        mut on: impl FnMut(M) -> ControlFlow<()>,
+    ) -> Result<(), CallError> {
+        let more = |context: &mut Context<'_>, out: &mut BytesMut| {
+            while let Poll::Ready(Some(request)) = more.poll_recv(context) {
+                encode(&request.into(), out);
+            }
+        };
+        // Servers may wait for the end of the only request before they answer.
+        let is_only_request = method.shape() == Shape::ServerStream;
+        self.exchange(method, request, is_only_request, more, |message| decode(message).map(&mut on)).await
+    }
+
+    /// Runs a call until it ends or `on` breaks. `more` appends further requests to a buffer.
+    async fn exchange(
+        &mut self,
+        method: Method,
+        request: &impl Message,
+        is_only_request: bool,
+        mut more: impl FnMut(&mut Context<'_>, &mut BytesMut),
+        mut on: impl FnMut(Bytes) -> Result<ControlFlow<()>, CallError>,
+    ) -> Result<(), CallError> {
+        let running = async {
+            let (mut response, mut upload) = self.start(method)?;
+            let (mut out, mut pinger) = (BytesMut::new(), Pinger::new());
+            encode(request, &mut out);
+            poll_fn(|context| {
+                more(context, &mut out);
+                if !out.is_empty() {
+                    // Fails if the server has ended the call; the response has the reason.
+                    let _ = upload.send_data(out.split().freeze(), is_only_request);
+                }
+                let failure = self.poll_connection(context);
+                // A response that was received before the connection failed is valid.
+                while let Poll::Ready(next) = response.poll_message(context) {
+                    match next {
+                        Ok(Some(message)) if on(message.clone())?.is_continue() => {}
+                        Ok(_) => return Poll::Ready(Ok(())),
+                        Err(error @ CallError::Refused(_)) => return Poll::Ready(Err(error)),
+                        Err(error) => return Poll::Ready(Err(failure.unwrap_or(error))),
+                    }
+                }
+                if let Some(failure) = failure {
+                    return Poll::Ready(Err(failure));
+                }
+                // After GOAWAY, an open-ended stream would keep the server from stopping.
+                if !is_only_request {
+                    let _ = self.requests.poll_ready(context)?;
+                }
+                if let Some(pinger) = &mut pinger {
+                    pinger.poll(context, &mut self.pings, std::mem::take(&mut response.has_received))?;
+                }
+                Poll::Pending
+            })
+            .await
+        };
+        running.await.inspect_err(|error| match error {
+            CallError::Refused(message) if !is_token_refusal(message) => {}
+            // If the server was restarted, it does not know the token any more.
+            _ => login::forget_tokens(),
+        })
+    }
+
+    /// Opens a stream and queues its headers.
+    fn start(&mut self, method: Method) -> Result<(Response, SendStream<Bytes>), CallError> {
+        let mut head = http::Request::post(format!("http://{}{}", self.endpoint, method.path()))
+            .header("content-type", "application/grpc")
+            .header("te", "trailers");
+        for (name, value) in &self.metadata {
+            head = head.header(name, value);
+        }
+        if let Some(token) = &self.token {
+            head = head.header("token", token);
+        }
+        let head =
+            head.body(()).map_err(|error| CallError::Lost(anyhow!("invalid metadata or token: {error}")))?;
+        // A clone has no earlier stream to wait for, such as that of a cancelled call.
+        let (response, upload) = self.requests.clone().send_request(head, false)?;
+        Ok((Response::new(response, self.message_bytes_max), upload))
+    }
+
+    /// Reads and writes the socket; returns why the connection has ended, if it has.
+    fn poll_connection(&mut self, context: &mut Context<'_>) -> Option<CallError> {
+        let Some(connection) = &mut self.connection else { return Some(CallError::closed()) };
+        let Poll::Ready(outcome) = Pin::new(connection).poll(context) else { return None };
+        self.connection = None;
+        Some(outcome.map_or_else(CallError::from, |()| CallError::closed()))
+    }
+}
+
+/// Appends a message with its prefix.
+fn encode(message: &impl Message, out: &mut BytesMut) {
+    let length = message.encoded_len();
+    out.reserve(PREFIX + length);
+    out.put_u8(0);
+    out.put_u32(length as u32);
+    message.encode(out).expect("the buffer grows as needed");
+}
+
+fn decode<M: Message + Default>(message: Bytes) -> Result<M, CallError> {
+    M::decode(message).map_err(|error| CallError::Lost(error.into()))
+}

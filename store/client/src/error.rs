@@ -1,0 +1,62 @@
+//! The errors of a call.
+
+use std::io::ErrorKind;
+
+use anyhow::anyhow;
+
+/// Why a call failed.
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    /// The server's error message, followed by ` (gRPC code N)` if it sent a status.
+    #[error("{0}")]
+    Refused(String),
+    /// The connection was lost, or the response is invalid; a write may have been executed.
+    #[error("{0:#}")]
+    Lost(anyhow::Error),
+}
+
+impl CallError {
+    /// Whether the server refused the call for lack of a quorum; see [`is_no_quorum`].
+    #[must_use]
+    pub fn is_no_quorum(&self) -> bool {
+        matches!(self, CallError::Refused(message) if is_no_quorum(message))
+    }
+
+    pub(crate) fn closed() -> CallError {
+        CallError::Lost(anyhow!("the server closed the connection"))
+    }
+}
+
+impl From<h2::Error> for CallError {
+    fn from(error: h2::Error) -> CallError {
+        match (error.reason(), error.get_io().map(std::io::Error::kind)) {
+            (Some(reason), _) if error.is_reset() && error.is_remote() => CallError::Refused(format!(
+                "the server reset the stream (HTTP/2 error {})",
+                u32::from(reason)
+            )),
+            _ if error.is_go_away() && error.is_remote() => {
+                CallError::Lost(anyhow!("the server is closing the connection: {error}"))
+            }
+            (_, Some(ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof)) => CallError::closed(),
+            _ => CallError::Lost(error.into()),
+        }
+    }
+}
+
+/// Whether a server's message asks for a new login: the token has expired, or users have changed since it was issued,
+/// or authentication was enabled after the connection was opened.
+#[must_use]
+pub fn is_token_refusal(message: &str) -> bool {
+    ["invalid auth token", "revision of auth store is old", "user name is empty"]
+        .iter()
+        .any(|reason| message.contains(reason))
+}
+
+/// Whether a server's message says that the member has no quorum. The request was certainly not executed, so even a
+/// write can be sent again.
+#[must_use]
+pub fn is_no_quorum(message: &str) -> bool {
+    ["there is no connection available", "etcdserver: no leader"]
+        .iter()
+        .any(|reason| message.starts_with(reason))
+}

@@ -1,0 +1,79 @@
+//! Detects a dead server with TCP probes, and a frozen one with HTTP/2 pings.
+
+use std::pin::Pin;
+use std::sync::OnceLock;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use anyhow::anyhow;
+use h2::{Ping, PingPong};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, Sleep, sleep};
+
+use crate::CallError;
+
+/// Servers close a connection that pings more often, so gRPC's clients keep this interval.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The idle time before a probe, and the timeout of a probe.
+static KEEP_ALIVE: OnceLock<(Duration, Duration)> = OnceLock::new();
+
+/// Probes all further connections after `idle` without traffic, and closes them `timeout` later. Only the first call
+/// has an effect.
+pub fn set_keep_alive(idle: Duration, timeout: Duration) {
+    let _ = KEEP_ALIVE.set((idle, timeout));
+}
+
+/// Enables TCP's probes, if [`set_keep_alive`] was called.
+pub(crate) fn configure(socket: &TcpStream) {
+    const PROBES: u32 = 3;
+    let Some((idle, timeout)) = KEEP_ALIVE.get() else { return };
+    // TCP counts seconds.
+    let whole = |duration: Duration| duration.max(Duration::from_secs(1));
+    let probes = TcpKeepalive::new().with_time(whole(*idle)).with_interval(whole(*timeout / PROBES));
+    // If this fails, a lost connection is only noticed later.
+    let _ = SockRef::from(socket).set_tcp_keepalive(&probes.with_retries(PROBES));
+}
+
+/// Detects a frozen server during a call: its kernel still answers TCP's probes, but nothing answers a PING.
+pub(crate) struct Pinger {
+    idle: Duration,
+    timeout: Duration,
+    timer: Pin<Box<Sleep>>,
+    is_waiting: bool,
+}
+
+impl Pinger {
+    /// `None` unless [`set_keep_alive`] has asked for probes.
+    pub(crate) fn new() -> Option<Pinger> {
+        let (idle, timeout) = *KEEP_ALIVE.get().filter(|(idle, _)| !idle.is_zero())?;
+        let (idle, timeout) = (idle.max(PING_INTERVAL), timeout.max(Duration::from_secs(1)));
+        Some(Pinger { idle, timeout, timer: Box::pin(sleep(idle)), is_waiting: false })
+    }
+
+    /// Queues a PING if one is due. Fails if the server has sent nothing since the last one.
+    pub(crate) fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+        pings: &mut PingPong,
+        mut has_received: bool,
+    ) -> Result<(), CallError> {
+        while let Poll::Ready(Ok(_)) = pings.poll_pong(context) {
+            has_received = true;
+        }
+        if has_received {
+            self.is_waiting = false;
+            self.timer.as_mut().reset(Instant::now() + self.idle);
+        }
+        while self.timer.as_mut().poll(context).is_ready() {
+            if std::mem::replace(&mut self.is_waiting, true) {
+                return Err(CallError::Lost(anyhow!("the server did not answer a keepalive ping")));
+            }
+            // Fails only if an earlier PING is still in flight, whose answer serves as well.
+            let _ = pings.send_ping(Ping::opaque());
+            self.timer.as_mut().reset(Instant::now() + self.timeout);
+        }
+        Ok(())
+    }
+}

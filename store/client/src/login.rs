@@ -1,0 +1,124 @@
+//! The users of this process's connections.
+//!
+//! As with TLS, the command line names them once, before the first connection.
+
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use synod_api::Method;
+use synod_api::etcdserverpb as pb;
+
+use crate::{CallError, Client, transport};
+
+/// New connections reuse a token up to this age: servers forget one that is not used for minutes.
+const TOKEN_AGE_MAX: Duration = Duration::from_secs(60);
+
+struct User {
+    /// The endpoints at which this user logs in; `None`: at all others.
+    at: Option<Vec<SocketAddr>>,
+    name: String,
+    password: String,
+    token: Option<(String, Instant)>,
+    /// Whether the token was given, and there is no password to get another.
+    is_token_given: bool,
+}
+
+static USERS: Mutex<Vec<User>> = Mutex::new(Vec::new());
+
+fn users() -> MutexGuard<'static, Vec<User>> {
+    USERS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn with_user<T>(endpoint: SocketAddr, act: impl FnOnce(&mut User) -> T) -> Option<T> {
+    let mut users = users();
+    let is_here = |user: &User| user.at.as_ref().is_some_and(|at| at.contains(&endpoint));
+    let place = users.iter().position(is_here).or_else(|| users.iter().position(|user| user.at.is_none()))?;
+    Some(act(&mut users[place]))
+}
+
+fn add(user: User) {
+    let mut users = users();
+    users.retain(|known| known.at != user.at);
+    users.push(user);
+}
+
+/// Logs all further connections of this process in as this user.
+pub fn register(name: &str, password: &str) {
+    let (name, password) = (name.to_owned(), password.to_owned());
+    add(User { at: None, name, password, token: None, is_token_given: false });
+}
+
+/// The same for connections to these endpoints only.
+pub fn register_at(endpoints: Vec<SocketAddr>, name: &str, password: &str) {
+    let (name, password) = (name.to_owned(), password.to_owned());
+    add(User { at: Some(endpoints), name, password, token: None, is_token_given: false });
+}
+
+/// Sends this token on all further connections.
+pub fn register_token(token: String) {
+    let token = Some((token, Instant::now()));
+    add(User { at: None, name: String::new(), password: String::new(), token, is_token_given: true });
+}
+
+/// Forgets the tokens after a server has refused one.
+pub fn forget_tokens() {
+    users().iter_mut().filter(|user| !user.is_token_given).for_each(|user| user.token = None);
+}
+
+/// Whether there is a password to get a new token with.
+#[must_use]
+pub fn can_log_in() -> bool {
+    users().iter().any(|user| !user.is_token_given)
+}
+
+/// The token for requests to an endpoint, if it needs one. Logs in on a connection of its own if none is cached.
+///
+/// # Errors
+/// If the endpoint is unreachable; [`CallError`] if the login fails.
+pub async fn token(endpoint: SocketAddr) -> anyhow::Result<Option<String>> {
+    match credentials(endpoint) {
+        None => Ok(None),
+        Some(Credentials::Token(token)) => Ok(Some(token)),
+        Some(Credentials::Password(_)) => {
+            Ok(log_in(&mut Client::new(endpoint, transport::open(endpoint).await?).await?).await?)
+        }
+    }
+}
+
+/// The token for a new connection, if it needs one.
+pub(crate) async fn log_in(client: &mut Client) -> Result<Option<String>, CallError> {
+    let request = match credentials(client.endpoint()) {
+        None => return Ok(None),
+        Some(Credentials::Token(token)) => return Ok(Some(token)),
+        Some(Credentials::Password(request)) => request,
+    };
+    match client.call(Method::Authenticate, &request).await {
+        Ok(pb::AuthenticateResponse { token, .. }) => {
+            with_user(client.endpoint(), |user| user.token = Some((token.clone(), Instant::now())));
+            Ok(Some(token))
+        }
+        // The command then runs without a user, as with etcdctl.
+        Err(CallError::Refused(message)) if message.contains("authentication is not enabled") => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+enum Credentials {
+    /// A token that is still fresh.
+    Token(String),
+    Password(pb::AuthenticateRequest),
+}
+
+/// The credentials for an endpoint, if there is a user for it.
+fn credentials(endpoint: SocketAddr) -> Option<Credentials> {
+    with_user(endpoint, |user| match &user.token {
+        Some((token, since)) if user.is_token_given || since.elapsed() < TOKEN_AGE_MAX => {
+            Credentials::Token(token.clone())
+        }
+        _ => Credentials::Password(pb::AuthenticateRequest {
+            name: user.name.clone(),
+            password: user.password.clone(),
+        }),
+    })
+}

@@ -1,0 +1,291 @@
+//! The commands `compact`, `hashkv`, `alarm` and `member`.
+
+use std::process::ExitCode;
+
+use anyhow::{Result, bail};
+use clap::{Args, Subcommand, value_parser};
+use synod_api::Method;
+use synod_api::etcdserverpb as pb;
+
+use super::change::change;
+use super::print::{self, say};
+use super::style::{Format, Style};
+use super::target::{Connection, Endpoint};
+use super::whom::{Whom, all_of, ask_each};
+
+/// `synod compact`
+#[derive(Args)]
+pub struct Compact {
+    /// The oldest revision to keep
+    #[arg(value_parser = value_parser!(i64).range(1..), allow_negative_numbers = true)]
+    revision: i64,
+    /// Wait until the compacted data is removed from memory
+    #[arg(long)]
+    physical: bool,
+}
+
+pub(super) async fn compact(connection: &Connection, compact: &Compact) -> Result<ExitCode> {
+    let request = pb::CompactionRequest { revision: compact.revision, physical: compact.physical };
+    let mut client = connection.connect().await?;
+    let done = |_: &pb::CompactionResponse| format!("compacted revision {}", compact.revision);
+    change(connection, &mut client, Method::Compact, &request, done).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// `synod hashkv`
+#[derive(Args)]
+pub struct HashKv {
+    /// Hash up to this revision; 0: the last one that all members have
+    #[arg(long, default_value_t = 0, value_parser = value_parser!(i64).range(0..), allow_negative_numbers = true)]
+    rev: i64,
+    #[command(flatten)]
+    whom: Whom,
+}
+
+pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<ExitCode> {
+    let endpoints = hash.whom.endpoints(connection).await?;
+    if Style::get().is_etcdctl {
+        let (answers, error) =
+            ask_each(connection, &endpoints, Method::HashKv, &pb::HashKvRequest { revision: hash.rev }).await;
+        print_hashes(connection, &answers, "hash revision", |answer| answer.hash_revision)?;
+        return error.map_or(Ok(ExitCode::SUCCESS), Err);
+    }
+    // Hashes of different revisions are not comparable, and writes go on: find a revision that all members have.
+    let (stand, _) =
+        ask_each::<pb::StatusResponse>(connection, &endpoints, Method::Status, &pb::StatusRequest {}).await;
+    let revisions = stand.iter().filter_map(|(_, answer)| Some(answer.header.as_ref()?.revision));
+    let Some(revision) = revisions.min() else { return Ok(ExitCode::FAILURE) };
+    let revision = if hash.rev == 0 { revision } else { hash.rev };
+    // Endpoints without a response were reported above.
+    let there: Vec<Endpoint> = endpoints
+        .iter()
+        .filter(|at| stand.iter().any(|(name, _)| *name == at.to_string()))
+        .cloned()
+        .collect();
+    let request = pb::HashKvRequest { revision };
+    let (answers, _) = ask_each(connection, &there, Method::HashKv, &request).await;
+    print_hashes(connection, &answers, "up to revision", |_| revision)?;
+    // Compacted revisions are not in the hash, so only hashes with the same compact revision are comparable.
+    let differ = |a: &pb::HashKvResponse, b: &pb::HashKvResponse| {
+        a.compact_revision == b.compact_revision && a.hash != b.hash
+    };
+    if let Some((endpoint, _)) = answers.iter().find(|(_, answer)| differ(answer, &answers[0].1)) {
+        bail!(
+            "{} and {endpoint} have different histories up to revision {revision}: one of them is damaged; compare with the others, \
+            remove it and add it anew with an empty folder",
+            answers[0].0
+        );
+    }
+    Ok(all_of(answers.len(), &endpoints))
+}
+
+fn print_hashes(
+    connection: &Connection,
+    answers: &[(String, pb::HashKvResponse)],
+    revision_title: &str,
+    revision: impl Fn(&pb::HashKvResponse) -> i64,
+) -> Result<()> {
+    if connection.format == Format::Json {
+        return print::json_of_each("HashKV", Method::HashKv, answers);
+    }
+    let row = |(endpoint, answer): &(String, pb::HashKvResponse)| {
+        vec![endpoint.clone(), answer.hash.to_string(), revision(answer).to_string()]
+    };
+    print::rows(connection.format, &["endpoint", "hash", revision_title], answers.iter().map(row).collect());
+    Ok(())
+}
+
+/// `synod alarm`
+#[derive(Subcommand)]
+pub enum Alarm {
+    /// List active alarms
+    List,
+    /// Clear all alarms: one whose cause persists returns
+    Disarm,
+}
+
+pub(super) async fn alarm(connection: &Connection, alarm: &Alarm) -> Result<ExitCode> {
+    use pb::alarm_request::AlarmAction;
+    let request = |action: AlarmAction, of: &pb::AlarmMember| pb::AlarmRequest {
+        action: action.into(),
+        member_id: of.member_id,
+        alarm: of.alarm,
+    };
+    let mut client = connection.connect().await?;
+    let all = request(AlarmAction::Get, &pb::AlarmMember::default());
+    let mut answer: pb::AlarmResponse = connection.ask(&mut client, Method::Alarm, &all).await?;
+    if let Alarm::Disarm = alarm {
+        for up in &answer.alarms {
+            let down = request(AlarmAction::Deactivate, up);
+            connection.change::<pb::AlarmResponse>(&mut client, Method::Alarm, &down).await?;
+        }
+        // etcdctl puts this response together itself.
+        if Style::get().is_etcdctl {
+            answer.header = None;
+        }
+    }
+    if connection.format == Format::Json {
+        print::json(Method::Alarm, &answer)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    if Style::get().is_etcdctl {
+        let told =
+            |up: &pb::AlarmMember| format!("memberID:{}  alarm:{}", up.member_id, up.alarm().as_str_name());
+        answer.alarms.iter().for_each(|up| print::say(&told(up)));
+        return Ok(ExitCode::SUCCESS);
+    }
+    let row = |up: &pb::AlarmMember| vec![print::hex(up.member_id), up.alarm().as_str_name().to_owned()];
+    print::rows(connection.format, &["member", "alarm"], answer.alarms.iter().map(row).collect());
+    Ok(ExitCode::SUCCESS)
+}
+
+/// `synod member`
+#[derive(Subcommand)]
+pub enum Member {
+    /// List all members
+    List {
+        /// Linearizable, or l: as a majority knows it; serializable, or s: as the endpoint knows it
+        #[arg(long, default_value = "l", value_parser = ["l", "linearizable", "s", "serializable"], hide_possible_values = true)]
+        consistency: String,
+    },
+    /// Add a member, to be started with --initial-cluster-state=existing afterwards
+    Add {
+        /// Name of the member
+        name: String,
+        /// Its peer URLs
+        #[arg(long, required = true, value_delimiter = ',')]
+        peer_urls: Vec<String>,
+        /// Add it as a learner, without a vote until it is promoted
+        #[arg(long)]
+        learner: bool,
+    },
+    /// Remove a member
+    Remove {
+        /// Member id, in hexadecimal
+        #[arg(value_parser = print::parse_hex)]
+        id: u64,
+    },
+    /// Change the peer URLs of a member
+    Update {
+        /// Member id, in hexadecimal
+        #[arg(value_parser = print::parse_hex)]
+        id: u64,
+        /// New peer URLs
+        #[arg(long, required = true, value_delimiter = ',')]
+        peer_urls: Vec<String>,
+    },
+    /// Promote a learner to a voting member
+    Promote {
+        /// Member id, in hexadecimal
+        #[arg(value_parser = print::parse_hex)]
+        id: u64,
+    },
+}
+
+pub(super) async fn member(connection: &Connection, member: &Member) -> Result<ExitCode> {
+    let mut client = connection.connect().await?;
+    match member {
+        Member::List { consistency } => {
+            let request = pb::MemberListRequest { linearizable: consistency.starts_with('l') };
+            let answer: pb::MemberListResponse =
+                connection.ask(&mut client, Method::MemberList, &request).await?;
+            if connection.format == Format::Json {
+                print::json(Method::MemberList, &answer)?;
+            } else {
+                let row = |member: pb::Member| {
+                    let started = if member.client_urls.is_empty() { "unstarted" } else { "started" };
+                    vec![
+                        print::hex(member.id),
+                        started.to_owned(),
+                        member.name,
+                        member.peer_urls.join(","),
+                        member.client_urls.join(","),
+                        member.is_learner.to_string(),
+                    ]
+                };
+                let rows = answer.members.into_iter().map(row).collect();
+                let head = match Style::get().is_etcdctl {
+                    true => ["id", "status", "name", "peer addrs", "client addrs", "is learner"],
+                    false => ["id", "status", "name", "peers", "clients", "learner"],
+                };
+                print::rows(connection.format, &head, rows);
+            }
+        }
+        Member::Add { name, peer_urls, learner } => {
+            let request = pb::MemberAddRequest { peer_urls: peer_urls.clone(), is_learner: *learner };
+            let answer: pb::MemberAddResponse =
+                connection.change(&mut client, Method::MemberAdd, &request).await?;
+            match (connection.format, &answer.member) {
+                (Format::Json, _) => print::json(Method::MemberAdd, &answer)?,
+                (_, Some(added)) if Style::get().is_etcdctl => {
+                    say(&format!(
+                        "Member {:16x} added{} to cluster {:16x}\n",
+                        added.id,
+                        if added.is_learner { " as learner" } else { "" },
+                        cluster_of(&answer.header)
+                    ));
+                    say(&format!("ETCD_NAME=\"{name}\""));
+                    say(&format!(
+                        "ETCD_INITIAL_CLUSTER=\"{}\"",
+                        initial_cluster(&answer.members, added.id, name)
+                    ));
+                    say(&format!("ETCD_INITIAL_ADVERTISE_PEER_URLS=\"{}\"", peer_urls.join(",")));
+                    say("ETCD_INITIAL_CLUSTER_STATE=\"existing\"");
+                }
+                (_, Some(added)) => {
+                    say(&format!(
+                        "member {} added; start it with an empty data folder and these flags:",
+                        print::hex(added.id)
+                    ));
+                    say(&format!(
+                        "--name={name} --initial-advertise-peer-urls={} --initial-cluster-state=existing --initial-cluster={}",
+                        added.peer_urls.join(","),
+                        initial_cluster(&answer.members, added.id, name)
+                    ));
+                }
+                (_, None) => bail!("the answer names no member"),
+            }
+        }
+        Member::Remove { id } => {
+            let request = pb::MemberRemoveRequest { id: *id };
+            let done =
+                |answer: &pb::MemberRemoveResponse| changed(*id, "removed from", &answer.header, "removed");
+            change(connection, &mut client, Method::MemberRemove, &request, done).await?;
+        }
+        Member::Update { id, peer_urls } => {
+            let request = pb::MemberUpdateRequest { id: *id, peer_urls: peer_urls.clone() };
+            let done =
+                |answer: &pb::MemberUpdateResponse| changed(*id, "updated in", &answer.header, "updated");
+            change(connection, &mut client, Method::MemberUpdate, &request, done).await?;
+        }
+        Member::Promote { id } => {
+            let request = pb::MemberPromoteRequest { id: *id };
+            let done = |answer: &pb::MemberPromoteResponse| {
+                changed(*id, "promoted in", &answer.header, "has its vote")
+            };
+            change(connection, &mut client, Method::MemberPromote, &request, done).await?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn cluster_of(header: &Option<pb::ResponseHeader>) -> u64 {
+    header.as_ref().map_or(0, |header| header.cluster_id)
+}
+
+/// What is said of a member that was changed: etcdctl's words, and those of `synod`.
+fn changed(id: u64, theirs: &str, header: &Option<pb::ResponseHeader>, ours: &str) -> String {
+    match Style::get().is_etcdctl {
+        true => format!("Member {id:16x} {theirs} cluster {:16x}", cluster_of(header)),
+        false => format!("member {} {ours}", print::hex(id)),
+    }
+}
+
+/// The value of --initial-cluster for a new member.
+fn initial_cluster(members: &[pb::Member], new: u64, name: &str) -> String {
+    let each = members.iter().flat_map(|member| {
+        let name = if member.id == new { name } else { &member.name };
+        member.peer_urls.iter().map(move |url| format!("{name}={url}"))
+    });
+    each.collect::<Vec<_>>().join(",")
+}

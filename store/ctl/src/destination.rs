@@ -1,0 +1,149 @@
+//! Where `migrate` puts the contents: a snapshot, the data directory of a new member, or both.
+
+use std::fs::{self, File};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use anyhow::{Context, Result, ensure};
+use synod_api::etcdserverpb as pb;
+use synod_core::Machine;
+use synod_etcd_files::image::Image;
+use synod_kv::Store;
+use synod_member::config::{Invocation, Settings};
+use synod_member::restore;
+
+use super::command_line;
+use super::split::{self, FewerMembers};
+use super::usage::Usage;
+use crate::member_flags;
+
+/// Where the contents go.
+pub(super) struct Destination {
+    file: Option<PathBuf>,
+    member: Option<Settings>,
+    flags: Vec<String>,
+    fewer_members: FewerMembers,
+    /// The files and directories that [`Destination::fill`] has created; `None` after [`Destination::abandon`].
+    created: Mutex<Option<Vec<PathBuf>>>,
+}
+
+impl Destination {
+    /// Checks everything that can be checked before the work begins; `None` if the flags ask for help.
+    pub(super) fn new(
+        file: Option<&Path>,
+        flags: &[String],
+        fewer_members: FewerMembers,
+    ) -> Result<Option<Destination>> {
+        let member = match flags.is_empty() {
+            true => None,
+            false => match member_flags::read(flags)? {
+                Invocation::Run(values) => {
+                    split::check_flags(&values)?;
+                    Some(Settings::from_values(&values, member_flags::DIRECTORY_SUFFIX)?)
+                }
+                Invocation::Help | Invocation::Version => return Ok(None),
+            },
+        };
+        if let Some(settings) = &member {
+            restore::check(settings)?;
+            scratch_in(settings.data_dir.ancestors().find(|path| path.exists()))?;
+        }
+        if let Some(file) = file {
+            ensure!(
+                !file.is_dir(),
+                "--into {}: this is a directory; give the name of a file",
+                file.display()
+            );
+            scratch_in(file.parent())?;
+        }
+        if member.is_none() && file.is_none() {
+            let why = "where to? Give --into FILE for a snapshot, or behind -- the flags of the new member";
+            return Err(Usage(why.to_owned()).into());
+        }
+        let (file, flags, created) =
+            (file.map(Path::to_owned), flags.to_owned(), Mutex::new(Some(Vec::new())));
+        Ok(Some(Destination { file, member, flags, fewer_members, created }))
+    }
+
+    /// Compares the members of the new cluster with the source's.
+    pub(super) fn check_members(&self, source: &[pb::Member]) -> Result<()> {
+        let Some(settings) = &self.member else { return Ok(()) };
+        split::check_members(source, &settings.founding.cluster, self.fewer_members)
+    }
+
+    /// A temporary file on the destination's disk. A service's user may own its data directory, but not the parent.
+    pub(super) fn scratch(&self) -> Result<File> {
+        scratch_in(match &self.member {
+            Some(settings) => settings.data_dir.ancestors().find(|path| path.exists()),
+            None => self.file.as_deref().and_then(Path::parent),
+        })
+    }
+
+    /// Writes the contents.
+    pub(super) fn fill(&self, store: Store) -> Result<()> {
+        let mut created = self.created();
+        let created = created.as_mut().context("the migration was interrupted")?;
+        if let Some(file) = &self.file {
+            let saved = Image::of(store.freeze(), 0).save(file);
+            saved.with_context(|| format!("cannot write {}", file.display()))?;
+            created.push(file.clone());
+        }
+        let Some(settings) = &self.member else { return Ok(()) };
+        let directories = std::iter::once(&settings.data_dir).chain(&settings.wal_dir);
+        let before: Vec<_> = directories.map(|directory| (directory, entries(directory))).collect();
+        let founded = restore::found(settings, store, 0);
+        for (directory, before) in before {
+            let after = entries(directory).unwrap_or_default();
+            match before {
+                Some(before) => created.extend(after.into_iter().filter(|path| !before.contains(path))),
+                None => created.push(directory.clone()),
+            }
+        }
+        Ok(founded?)
+    }
+
+    /// Removes what [`Destination::fill`] wrote. A data directory that existed before keeps its owner and mode.
+    pub(super) fn clear(&self) {
+        remove(self.created().as_mut().map(std::mem::take));
+    }
+
+    /// As [`Destination::clear`], also for a `fill` that runs on another thread or is about to.
+    pub(super) fn abandon(&self) {
+        remove(self.created().take());
+    }
+
+    fn created(&self) -> MutexGuard<'_, Option<Vec<PathBuf>>> {
+        self.created.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// What to do next.
+    pub(super) fn next_step(&self) -> String {
+        let file = self.file.as_ref().map(|file| {
+            let file = command_line::quote(&file.to_string_lossy());
+            format!("synod snapshot restore {file} FLAGS, for each member of the new cluster")
+        });
+        let member = self.member.as_ref().map(|_| command_line::serve(&self.flags));
+        member.or(file).unwrap_or_default()
+    }
+}
+
+/// Creates a private file without a name, which therefore never remains. The default is the working directory.
+fn scratch_in(directory: Option<&Path>) -> Result<File> {
+    let directory = directory.filter(|path| !path.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let path = directory.join(format!(".synod-migrate-{}", std::process::id()));
+    let created = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path);
+    let unlinked = created.and_then(|file| fs::remove_file(&path).map(|()| file));
+    unlinked.with_context(|| format!("cannot write in the directory {}", directory.display()))
+}
+
+/// The entries of a directory; `None` if it does not exist.
+fn entries(directory: &Path) -> Option<Vec<PathBuf>> {
+    Some(fs::read_dir(directory).ok()?.flatten().map(|entry| entry.path()).collect())
+}
+
+fn remove(paths: Option<Vec<PathBuf>>) {
+    for path in paths.into_iter().flatten() {
+        let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
+    }
+}

@@ -1,0 +1,118 @@
+//! The `endpoint` command: how each endpoint stands, in etcdctl's words and columns.
+
+use std::process::ExitCode;
+use std::time::Instant;
+
+use anyhow::Result;
+use clap::Subcommand;
+use futures_util::future::join_all;
+use synod_api::Method;
+use synod_api::etcdserverpb as pb;
+
+use super::cluster::{self, HashKv};
+use super::etcdctl_json::{array, object, string};
+use super::print;
+use super::status::{self, Asked};
+use super::style::{Format, Style};
+use super::target::{Connection, Endpoint};
+use super::whom::Whom;
+
+/// `synod endpoint`
+#[derive(Subcommand)]
+pub enum EndpointCommand {
+    /// Print the status of each endpoint
+    Status(Asked),
+    /// Check whether each endpoint can commit
+    Health(Asked),
+    /// Print the hash of the history of each endpoint
+    Hashkv(HashKv),
+}
+
+pub(super) async fn run(connection: &Connection, command: &EndpointCommand) -> Result<ExitCode> {
+    match command {
+        EndpointCommand::Status(asked) => status::of_endpoints(connection, asked).await,
+        EndpointCommand::Health(asked) => health(connection, &asked.whom).await,
+        EndpointCommand::Hashkv(hash) => cluster::hash_kv(connection, hash).await,
+    }
+}
+
+/// The health of an endpoint.
+struct Health {
+    endpoint: String,
+    took: String,
+    /// Why it is unhealthy.
+    error: Option<String>,
+}
+
+async fn health(connection: &Connection, whom: &Whom) -> Result<ExitCode> {
+    let check = async |endpoint: Endpoint| {
+        let begun = Instant::now();
+        let error = commits(connection, &endpoint).await.err().map(|error| format!("{error:#}"));
+        Health { endpoint: endpoint.to_string(), took: format!("{:?}", begun.elapsed()), error }
+    };
+    let all = join_all(whom.endpoints(connection).await?.into_iter().map(check)).await;
+    let is_etcdctl = Style::get().is_etcdctl;
+    let is_healthy = all.iter().all(|health| health.error.is_none());
+    match (connection.format, Style::get().format) {
+        (Format::Json, Format::Fields) => {
+            for Health { endpoint, took, error } in &all {
+                print::say(&format!(
+                    "\"Endpoint\" : \"{endpoint}\"\n\"Health\" : {}\n\"Took\" : {took}\n\"Error\" : {}\n",
+                    error.is_none(),
+                    error.as_deref().unwrap_or_default()
+                ));
+            }
+        }
+        (Format::Json, _) => {
+            let each = all.iter().map(|health| {
+                let members = [
+                    ("endpoint", string(&health.endpoint)),
+                    ("health", health.error.is_none().to_string()),
+                    ("took", string(&health.took)),
+                ];
+                object(members.into_iter().chain(health.error.iter().map(|error| ("error", string(error)))))
+            });
+            print::say(&array(each));
+        }
+        (Format::Table, _) => {
+            let row = |health: Health| {
+                vec![
+                    health.endpoint,
+                    health.error.is_none().to_string(),
+                    health.took,
+                    health.error.unwrap_or_default(),
+                ]
+            };
+            print::table(&["endpoint", "health", "took", "error"], all.into_iter().map(row).collect());
+        }
+        _ => {
+            for Health { endpoint, took, error } in &all {
+                let told = match error {
+                    None => format!("{endpoint} is healthy: successfully committed proposal: took = {took}"),
+                    Some(error) => format!("{endpoint} is unhealthy: failed to commit proposal: {error}"),
+                };
+                if error.is_some() && is_etcdctl { eprintln!("{told}") } else { print::say(&told) }
+            }
+        }
+    }
+    anyhow::ensure!(is_healthy || !is_etcdctl, "unhealthy cluster");
+    Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// A linearizable read needs a quorum, as a write does; an alarm makes a member unhealthy, too.
+async fn commits(connection: &Connection, endpoint: &Endpoint) -> Result<()> {
+    let mut client = connection.connect_at(endpoint).await?;
+    let read = pb::RangeRequest { key: "health".into(), ..pb::RangeRequest::default() };
+    match connection.ask::<pb::RangeResponse>(&mut client, Method::Range, &read).await {
+        // The member has decided that with the others, too.
+        Err(error) if format!("{error:#}").contains("permission denied") => {}
+        outcome => drop(outcome?),
+    }
+    let status: pb::StatusResponse =
+        connection.ask(&mut client, Method::Status, &pb::StatusRequest {}).await?;
+    let alarms: Vec<&str> =
+        status.errors.iter().filter_map(|error| error.split_once("alarm:")).map(|it| it.1.trim()).collect();
+    let list = if Style::get().is_etcdctl { alarms.join(" ") + " " } else { alarms.join(", ") };
+    anyhow::ensure!(alarms.is_empty(), "Active Alarm(s): {list}");
+    Ok(())
+}

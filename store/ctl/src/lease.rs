@@ -1,0 +1,213 @@
+//! The `lease` command.
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+use clap::{Subcommand, value_parser};
+use synod_api::Method;
+use synod_api::etcdserverpb as pb;
+
+use super::change::change;
+use super::print;
+use super::session::Session;
+use super::style::{Format, Style};
+use super::target::Connection;
+use super::usage::{etcdctl_status, with_status};
+
+/// `synod lease`
+#[derive(Subcommand)]
+pub enum Lease {
+    /// Grant a lease
+    Grant {
+        /// TTL, in seconds
+        #[arg(value_parser = value_parser!(i64).range(1..), allow_negative_numbers = true)]
+        ttl: i64,
+    },
+    /// Revoke a lease and delete its keys
+    Revoke {
+        /// Lease id, in hexadecimal
+        #[arg(value_parser = print::parse_hex)]
+        id: u64,
+    },
+    /// Print the remaining time of a lease
+    Timetolive {
+        /// Lease id, in hexadecimal
+        #[arg(value_parser = print::parse_hex)]
+        id: u64,
+        /// Print its keys, too
+        #[arg(long)]
+        keys: bool,
+    },
+    /// List all leases
+    List,
+    /// Renew a lease continuously
+    KeepAlive {
+        /// Lease id, in hexadecimal
+        #[arg(value_parser = print::parse_hex)]
+        id: u64,
+        /// Renew once
+        #[arg(long)]
+        once: bool,
+    },
+}
+
+pub(super) async fn run(connection: &Connection, lease: &Lease) -> Result<ExitCode> {
+    if let Lease::KeepAlive { id, once } = lease {
+        return keep_alive(connection, *id as i64, *once).await.map(|()| ExitCode::SUCCESS);
+    }
+    let mut client = connection.connect().await?;
+    match lease {
+        Lease::Grant { ttl } => {
+            let request = pb::LeaseGrantRequest { ttl: *ttl, id: 0 };
+            let done = |answer: &pb::LeaseGrantResponse| {
+                format!("lease {} granted with TTL({}s)", lease_id(answer.id), answer.ttl)
+            };
+            change(connection, &mut client, Method::LeaseGrant, &request, done)
+                .await
+                .map_err(failed_to("grant"))?;
+        }
+        Lease::Revoke { id } => {
+            let request = pb::LeaseRevokeRequest { id: *id as i64 };
+            let done = |_: &pb::LeaseRevokeResponse| format!("lease {} revoked", lease_id(request.id));
+            change(connection, &mut client, Method::LeaseRevoke, &request, done)
+                .await
+                .map_err(failed_to("revoke"))?;
+        }
+        Lease::Timetolive { id, keys } => {
+            let request = pb::LeaseTimeToLiveRequest { id: *id as i64, keys: *keys };
+            let answer: pb::LeaseTimeToLiveResponse = connection
+                .ask(&mut client, Method::LeaseTimeToLive, &request)
+                .await
+                .map_err(bad_connection)?;
+            if connection.format == Format::Json {
+                print::json(Method::LeaseTimeToLive, &answer)?;
+            } else if answer.ttl < 0 && Style::get().is_etcdctl {
+                print::say(&format!("lease {id:016x} already expired"));
+            } else if answer.ttl < 0 {
+                return Err(no_lease(request.id));
+            } else {
+                let names = answer.keys.iter().map(|key| String::from_utf8_lossy(key).into_owned());
+                let names = names.collect::<Vec<_>>().join(" ");
+                let attached = if *keys { format!(", attached keys([{names}])") } else { String::new() };
+                let (id, granted, left) = (lease_id(request.id), answer.granted_ttl, answer.ttl);
+                print::say(&format!("lease {id} granted with TTL({granted}s), remaining({left}s){attached}"));
+            }
+        }
+        Lease::List => {
+            let answer: pb::LeaseLeasesResponse = connection
+                .ask(&mut client, Method::LeaseLeases, &pb::LeaseLeasesRequest {})
+                .await
+                .map_err(bad_connection)?;
+            if connection.format == Format::Json {
+                print::json(Method::LeaseLeases, &answer)?;
+            } else {
+                print::say(&format!("found {} leases", answer.leases.len()));
+                answer.leases.iter().for_each(|lease| print::say(&lease_id(lease.id)));
+            }
+        }
+        Lease::KeepAlive { .. } => unreachable!("handled above"),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// A lease's ID; etcdctl pads it.
+fn lease_id(id: i64) -> String {
+    if Style::get().is_etcdctl { format!("{id:016x}") } else { print::hex(id as u64) }
+}
+
+fn no_lease(id: i64) -> anyhow::Error {
+    anyhow!("there is no lease {id:x}: it was never granted, was revoked, or its time is over")
+}
+
+/// Words an error as etcdctl does, under its name.
+fn failed_to(verb: &str) -> impl Fn(anyhow::Error) -> anyhow::Error {
+    move |error| if Style::get().is_etcdctl { anyhow!("failed to {verb} lease ({error:#})") } else { error }
+}
+
+fn bad_connection(error: anyhow::Error) -> anyhow::Error {
+    with_status(etcdctl_status::BAD_CONNECTION, error)
+}
+
+async fn keep_alive(connection: &Connection, id: i64, once: bool) -> Result<()> {
+    let is_etcdctl = Style::get().is_etcdctl;
+    let print_ttl = |answer: &pb::LeaseKeepAliveResponse| match connection.format {
+        Format::Json => print::json(Method::LeaseKeepAlive, answer),
+        _ => {
+            print::say(&format!("lease {} keepalived with TTL({})", lease_id(id), answer.ttl));
+            Ok(())
+        }
+    };
+    let mut session = Session::open(connection).await?;
+    session.patience = Some(connection.timeout);
+    let request = pb::LeaseKeepAliveRequest { id };
+    let first: pb::LeaseKeepAliveResponse =
+        session.call(Method::LeaseKeepAlive, &request).await.map_err(bad_connection)?;
+    if first.ttl > 0 {
+        print_ttl(&first)?;
+        if once {
+            return Ok(());
+        }
+        let renewed = session.sent;
+        let loss = keep(session, id, first.ttl, renewed, print_ttl).await?;
+        if !is_etcdctl {
+            return Err(loss.into_error(id));
+        }
+    }
+    match (is_etcdctl, once) {
+        (false, _) => return Err(no_lease(id)),
+        (true, true) => return Err(bad_connection(anyhow!("etcdserver: requested lease not found"))),
+        (true, false) if connection.format != Format::Simple => {}
+        (true, false) => print::say(&format!("lease {} expired or revoked.", lease_id(id))),
+    }
+    Ok(())
+}
+
+/// Why [`keep`] has ended.
+pub(super) enum Loss {
+    /// The cluster no longer has the lease.
+    Gone,
+    /// No renewal succeeded within the TTL, so the lease may have expired.
+    TimedOut,
+}
+
+impl Loss {
+    pub(super) fn into_error(self, id: i64) -> anyhow::Error {
+        match self {
+            Loss::Gone => anyhow!("lease {id:x} is over"),
+            Loss::TimedOut => {
+                anyhow!("lease {id:x} was not renewed in time: no member responded within its TTL")
+            }
+        }
+    }
+}
+
+/// Renews a lease that was given `ttl` seconds at the time `renewed`, until it is lost.
+pub(super) async fn keep(
+    mut session: Session<'_>,
+    id: i64,
+    mut ttl: i64,
+    mut renewed: Instant,
+    mut on_renewal: impl FnMut(&pb::LeaseKeepAliveResponse) -> Result<()>,
+) -> Result<Loss> {
+    let request = pb::LeaseKeepAliveRequest { id };
+    session.patience = None;
+    loop {
+        let lifetime = Duration::from_secs(ttl.unsigned_abs());
+        // This leaves time for several attempts, at different members.
+        tokio::time::sleep((lifetime / 3).saturating_sub(renewed.elapsed())).await;
+        session.timeout = Some(lifetime / 6);
+        let left = lifetime.saturating_sub(renewed.elapsed());
+        let renewing = session.call::<pb::LeaseKeepAliveResponse>(Method::LeaseKeepAlive, &request);
+        let Ok(answer) = tokio::time::timeout(left, renewing).await else {
+            return Ok(Loss::TimedOut);
+        };
+        let answer = answer?;
+        if answer.ttl <= 0 {
+            return Ok(Loss::Gone);
+        }
+        on_renewal(&answer)?;
+        // The server's clock started after the request was sent.
+        (ttl, renewed) = (answer.ttl, session.sent);
+    }
+}

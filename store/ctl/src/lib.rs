@@ -1,0 +1,190 @@
+//! The commands that talk to a cluster of Synod or any other server with the etcd v3 API.
+//!
+//! A single write is never retried: without a response it is reported as possibly executed. Long-running commands
+//! use [`session::Session`], which does retry.
+
+mod change;
+mod change_over;
+mod check;
+mod cluster;
+mod command_line;
+mod destination;
+mod endpoint;
+mod ends;
+mod etcdctl_json;
+mod failover;
+mod kv;
+mod lease;
+mod limits;
+mod lock;
+mod login;
+mod look;
+mod maintenance;
+pub mod member_flags;
+mod migrate;
+mod mirror;
+pub mod names;
+mod options;
+pub mod print;
+mod quoting;
+mod response;
+mod roles;
+mod screen;
+pub mod security;
+mod session;
+mod snapshot;
+mod source;
+mod split;
+pub mod srv;
+mod status;
+mod style;
+pub mod target;
+mod top;
+mod txn;
+mod usage;
+mod users;
+mod watch;
+mod whom;
+pub mod words;
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::Subcommand;
+
+pub use self::check::Check;
+use self::style::Style;
+use self::target::{Connection, Target};
+use self::usage::{etcdctl_status, with_status};
+
+/// The client commands.
+#[derive(Subcommand)]
+pub enum Command {
+    /// Write a key
+    Put(kv::Put),
+    /// Read a key, or a range of keys
+    Get(kv::Get),
+    /// Delete a key, or a range of keys
+    #[command(alias = "delete")]
+    Del(kv::Del),
+    /// Run a transaction with conditions, read from standard input
+    Txn(txn::Txn),
+    /// Watch a key, or a range of keys
+    Watch(watch::Watch),
+    /// Grant, revoke, renew and list leases
+    #[command(subcommand)]
+    Lease(lease::Lease),
+    /// Discard the history before a revision
+    #[command(alias = "compaction")]
+    Compact(cluster::Compact),
+    /// Hold a lock, also while a command runs
+    Lock(lock::Lock),
+    /// Campaign in an election, or observe it
+    Elect(lock::Elect),
+    /// Print the status of each endpoint
+    Status(status::Asked),
+    /// Compare the members' histories by their hash, which is equal in a sound cluster
+    Hashkv(cluster::HashKv),
+    /// List alarms, and clear them once their cause is gone
+    #[command(subcommand)]
+    Alarm(cluster::Alarm),
+    /// List, add, remove, update and promote members
+    #[command(subcommand)]
+    Member(cluster::Member),
+    /// Enable or disable authentication
+    #[command(subcommand)]
+    Auth(users::Auth),
+    /// Add, delete and list users; change their passwords and roles
+    #[command(subcommand)]
+    User(users::User),
+    /// Add, delete and list roles; change their permissions
+    #[command(subcommand)]
+    Role(roles::Role),
+    /// Save the store to a file, inspect it, or restore it as a new cluster
+    #[command(subcommand)]
+    Snapshot(snapshot::Snapshot),
+    /// Move the contents of an etcd cluster into a new cluster of Synod, while it runs or from a data folder
+    Migrate(migrate::Migrate),
+    /// Copy keys to another cluster, and their changes as they come
+    MakeMirror(mirror::Mirror),
+    /// Print the status, the health or the hash of each endpoint
+    #[command(subcommand)]
+    Endpoint(endpoint::EndpointCommand),
+    /// Give unused memory of each endpoint back to the system
+    Defrag(maintenance::Defrag),
+    /// Let another member lead
+    MoveLeader(maintenance::MoveLeader),
+    /// Prepare the cluster for members of an older version
+    #[command(subcommand)]
+    Downgrade(maintenance::Downgrade),
+    /// Print the version
+    Version,
+    /// Live view of the members: roles, terms, indexes, rates, latencies, watchers
+    Top(top::Top),
+}
+
+/// Runs a command.
+pub fn run(target: &Target, command: &Command) -> ExitCode {
+    finish(target, async || carry_out(target, command).await)
+}
+
+/// Runs `check perf` or `check datascale`.
+pub fn run_check(target: &Target, check: &check::Check) -> ExitCode {
+    finish(target, async || check::run(&Connection::new(target)?, check).await)
+}
+
+fn finish(target: &Target, work: impl AsyncFnOnce() -> Result<ExitCode>) -> ExitCode {
+    Style { format: target.write_out, hex: target.hex, is_etcdctl: false }.set();
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            eprintln!("synod: cannot start: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    runtime.block_on(work()).unwrap_or_else(|wrong| {
+        print::complain(&wrong);
+        usage::exit_code(&wrong)
+    })
+}
+
+async fn carry_out(target: &Target, command: &Command) -> Result<ExitCode> {
+    // These talk to no cluster, or to another one.
+    match command {
+        Command::Version => return Ok(maintenance::version()),
+        Command::Snapshot(command) if command.is_offline() => {
+            return snapshot::offline(target.write_out.of_rows(), command);
+        }
+        Command::Migrate(migrate) => return migrate::run(target, migrate).await,
+        _ => {}
+    }
+    let connection = Connection::new(target)?;
+    match command {
+        Command::Put(put) => kv::put(&connection, put).await,
+        Command::Get(get) => kv::get(&connection, get).await,
+        Command::Del(del) => kv::del(&connection, del).await,
+        Command::Txn(txn) => txn::run(&connection, txn).await,
+        Command::Watch(watch) => watch::run(&connection, watch).await,
+        Command::Lease(lease) => lease::run(&connection, lease).await,
+        Command::Compact(compact) => cluster::compact(&connection, compact).await,
+        Command::Lock(lock) => lock::lock(&connection, lock).await,
+        Command::Elect(elect) => lock::elect(&connection, elect).await,
+        Command::Status(status) => status::run(&connection, status).await,
+        Command::Hashkv(hash) => cluster::hash_kv(&connection, hash).await,
+        Command::Alarm(alarm) => cluster::alarm(&connection, alarm).await,
+        Command::Member(member) => cluster::member(&connection, member).await,
+        Command::Auth(auth) => users::auth(&connection, auth).await,
+        Command::User(user) => users::user(&connection, user).await,
+        Command::Role(role) => roles::run(&connection, role).await,
+        Command::Snapshot(snapshot) => snapshot::run(&connection, snapshot)
+            .await
+            .map_err(|error| with_status(etcdctl_status::INTERRUPTED, error)),
+        Command::MakeMirror(mirror) => mirror::run(target, &connection, mirror).await,
+        Command::Endpoint(endpoint) => endpoint::run(&connection, endpoint).await,
+        Command::Defrag(defrag) => maintenance::defrag(&connection, defrag).await,
+        Command::MoveLeader(to) => maintenance::move_leader(&connection, to).await,
+        Command::Downgrade(downgrade) => maintenance::downgrade(&connection, downgrade).await,
+        Command::Migrate(_) | Command::Version => unreachable!("carried out above"),
+        Command::Top(top) => top::run(&connection, top).await,
+    }
+}

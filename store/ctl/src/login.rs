@@ -1,0 +1,105 @@
+//! The flags for the user of a command, and passwords that are typed in.
+
+use std::io::{self, BufRead, IsTerminal, Write};
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+
+use super::style::Style;
+use super::usage::Usage;
+
+/// The user; the flags are etcdctl's.
+#[derive(Args, Clone, Default)]
+#[group(skip)]
+pub struct Login {
+    /// User, as NAME or NAME:PASSWORD; without a password it is asked for
+    #[arg(id = "login-user", long = "user", global = true, value_name = "NAME[:PASSWORD]")]
+    #[arg(env = "ETCDCTL_USER", hide_env_values = true, help_heading = "Cluster")]
+    user: Option<String>,
+    /// Password of --user
+    #[arg(id = "login-password", long = "password", global = true, value_name = "PASSWORD")]
+    #[arg(env = "ETCDCTL_PASSWORD", hide_env_values = true, help_heading = "Cluster")]
+    password: Option<String>,
+}
+
+/// Without the password.
+impl std::fmt::Debug for Login {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str("Login")
+    }
+}
+
+impl Login {
+    /// The user's name, without a password.
+    pub(super) fn name(&self) -> Option<&str> {
+        let user = self.user.as_deref().filter(|user| !user.is_empty())?;
+        let has_password = self.password.as_deref().is_some_and(|password| !password.is_empty());
+        if has_password { Some(user) } else { user.split(':').next() }
+    }
+
+    /// Makes all connections of this process in the user's name.
+    pub(crate) fn register(&self) -> Result<()> {
+        if let Some((name, password)) = identity(self.user.as_deref(), self.password.as_deref(), "")? {
+            synod_client::login::register(&name, &password);
+        }
+        Ok(())
+    }
+}
+
+/// Name and password; `prefix` is that of the flags: `dest-` for --dest-user.
+pub(super) fn identity(
+    user: Option<&str>,
+    password: Option<&str>,
+    prefix: &str,
+) -> Result<Option<(String, String)>> {
+    let (name, password) = match (user.filter(|user| !user.is_empty()), password) {
+        (None, None | Some("")) => return Ok(None),
+        (None, Some(_)) if Style::get().is_etcdctl => return Ok(None),
+        (None, Some(_)) => {
+            return Err(Usage(format!("--{prefix}password needs --{prefix}user")).into());
+        }
+        // With a password of its own, a name may contain a colon.
+        (Some(user), Some(password)) if !(password.is_empty() && user.contains(':')) => {
+            (user, password.to_owned())
+        }
+        (Some(user), _) => match user.split_once(':') {
+            Some((name, password)) => (name, password.to_owned()),
+            None => (user, ask("Password: ")?),
+        },
+    };
+    Ok(Some((name.to_owned(), password)))
+}
+
+/// Reads one line from standard input; a terminal does not show it.
+pub(super) fn ask(prompt: &str) -> Result<String> {
+    let input = io::stdin();
+    let shown = input.is_terminal().then(|| tcgetattr(&input)).transpose()?;
+    if let Some(shown) = &shown {
+        io::stderr().write_all(prompt.as_bytes())?;
+        let mut hidden = shown.clone();
+        hidden.local_modes.remove(LocalModes::ECHO);
+        tcsetattr(&input, OptionalActions::Now, &hidden)?;
+    }
+    let mut line = String::new();
+    let read = input.lock().read_line(&mut line);
+    if let Some(shown) = &shown {
+        tcsetattr(&input, OptionalActions::Now, shown)?;
+        eprintln!();
+    }
+    read.context("the password cannot be read from standard input")?;
+    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+/// A new password: typed twice at a terminal, read once from a pipe.
+pub(super) fn ask_twice(name: &str) -> Result<String> {
+    let password = ask(&format!("Password of {name}: "))?;
+    if io::stdin().is_terminal() && ask("The same again: ")? != password {
+        bail!("the two passwords are different");
+    }
+    if password.is_empty() {
+        bail!("the password is empty; --no-password makes a user without one")
+    } else {
+        Ok(password)
+    }
+}

@@ -1,0 +1,109 @@
+//! The data that `synod top` polls from a member: status, member list, read latency, and metrics page.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use synod_api::Method;
+use synod_api::etcdserverpb as pb;
+use synod_client::Client;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+
+use super::target::Endpoint;
+
+/// Bytes of a metrics page.
+const PAGE_MAX: u64 = 8 << 20;
+/// The timeout of a poll, and of the read in it.
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+
+/// The result of one poll of a member.
+pub(super) struct Look {
+    pub(super) at: Instant,
+    pub(super) status: pb::StatusResponse,
+    pub(super) members: Vec<pb::Member>,
+    /// The latency of a linearizable read; `None` without a response.
+    pub(super) read: Option<Duration>,
+    /// The metrics by name; samples with different labels are added up.
+    pub(super) figures: BTreeMap<String, f64>,
+}
+
+impl Look {
+    pub(super) fn id(&self) -> u64 {
+        self.status.header.as_ref().map_or(0, |header| header.member_id)
+    }
+}
+
+/// Polls all endpoints concurrently; those that do not respond are missing in the result.
+pub(super) async fn look_at(endpoints: &[Endpoint]) -> BTreeMap<Endpoint, Look> {
+    let mut looking = JoinSet::new();
+    for endpoint in endpoints.iter().cloned() {
+        looking.spawn(async move {
+            let look = look_at_one(&endpoint).await.ok()?;
+            Some((endpoint, look))
+        });
+    }
+    looking.join_all().await.into_iter().flatten().collect()
+}
+
+async fn look_at_one(endpoint: &Endpoint) -> Result<Look> {
+    let looking = async {
+        let mut client = Client::connect(&endpoint.addresses().await?, Vec::new()).await?;
+        let status = client.call(Method::Status, &pb::StatusRequest {}).await?;
+        // The member's local view, which needs no majority.
+        let list = pb::MemberListRequest { linearizable: false };
+        let members = client.call::<pb::MemberListResponse>(Method::MemberList, &list).await?.members;
+        // A member may serve its metrics at another URL; the rest is still useful.
+        let figures = page(&client).await.map(|page| figures(&page)).unwrap_or_default();
+        Ok::<_, anyhow::Error>((client, Look { at: Instant::now(), status, members, read: None, figures }))
+    };
+    let (mut client, look) = tokio::time::timeout(ANSWER_MAX, looking).await??;
+    let request = pb::RangeRequest { key: "health".into(), ..pb::RangeRequest::default() };
+    let asked = Instant::now();
+    let reading = client.call::<pb::RangeResponse>(Method::Range, &request);
+    let answered = tokio::time::timeout(ANSWER_MAX, reading).await.is_ok_and(|answer| answer.is_ok());
+    Ok(Look { read: answered.then(|| asked.elapsed()), ..look })
+}
+
+/// Fetches `/metrics` over HTTP/1.0, because HTTP/1.1 may send it in chunks that split a number.
+async fn page(client: &Client) -> Result<String> {
+    let mut stream = TcpStream::connect(client.endpoint()).await?;
+    let request = format!("GET /metrics HTTP/1.0\r\nhost: {}\r\n\r\n", client.endpoint());
+    stream.write_all(request.as_bytes()).await?;
+    let mut page = Vec::new();
+    stream.take(PAGE_MAX).read_to_end(&mut page).await?;
+    Ok(String::from_utf8_lossy(&page).into_owned())
+}
+
+/// The figures of the member that a client is connected to.
+pub(super) async fn figures_of(client: &Client) -> Result<BTreeMap<String, f64>> {
+    Ok(figures(&page(client).await?))
+}
+
+/// Parses a metrics page. Samples with the same name are added up, and histogram buckets ignored.
+fn figures(page: &str) -> BTreeMap<String, f64> {
+    let mut figures = BTreeMap::new();
+    for line in page.lines().filter(|line| !line.starts_with('#') && !line.contains("_bucket{")) {
+        let Some((name, value)) = line.rsplit_once(' ') else { continue };
+        let name = name.split('{').next().unwrap_or_default();
+        if let Ok(value) = value.parse::<f64>() {
+            *figures.entry(name.to_owned()).or_default() += value;
+        }
+    }
+    figures
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Samples with labels are added up, and buckets ignored.
+    #[test]
+    fn figures_of_a_page() {
+        let page = "HTTP/1.1 200 OK\r\n\r\n# HELP a b\na{x=\"1\"} 2\na{x=\"2\"} 3\nb_bucket{le=\"1\"} 9\nb_sum 0.5\nnothing\n";
+        let figures = figures(page);
+        assert_eq!((figures["a"], figures["b_sum"]), (5.0, 0.5));
+        assert!(!figures.contains_key("b_bucket"));
+    }
+}

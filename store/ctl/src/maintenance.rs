@@ -1,0 +1,134 @@
+//! The commands `defrag`, `move-leader`, `downgrade` and `version`.
+
+use std::process::ExitCode;
+use std::time::Instant;
+
+use anyhow::{Result, anyhow};
+use clap::{Args, Subcommand};
+use synod_api::Method;
+use synod_api::etcdserverpb as pb;
+use synod_api::etcdserverpb::downgrade_request::DowngradeAction;
+use synod_front::service::ETCD_VERSION;
+
+use super::change::change;
+use super::print;
+use super::style::Style;
+use super::target::Connection;
+use super::usage::{etcdctl_status, with_status};
+use super::whom::Whom;
+
+/// `synod defrag`
+#[derive(Args)]
+pub struct Defrag {
+    #[command(flatten)]
+    whom: Whom,
+}
+
+pub(super) async fn defrag(connection: &Connection, defrag: &Defrag) -> Result<ExitCode> {
+    let mut code = ExitCode::SUCCESS;
+    for endpoint in defrag.whom.endpoints(connection).await? {
+        let begun = Instant::now();
+        let asked = async {
+            let mut client = connection.connect_at(&endpoint).await?;
+            let request = pb::DefragmentRequest {};
+            connection.ask::<pb::DefragmentResponse>(&mut client, Method::Defragment, &request).await
+        };
+        match asked.await {
+            Ok(_) => print::say(&format!(
+                "Finished defragmenting etcd member[{endpoint}]. took {:?}",
+                begun.elapsed()
+            )),
+            Err(error) => {
+                match Style::get().is_etcdctl {
+                    true => eprintln!(
+                        "Failed to defragment etcd member[{endpoint}]. took {:?}. ({error:#})",
+                        begun.elapsed()
+                    ),
+                    false => print::complain(&error.context(format!("cannot defragment {endpoint}"))),
+                }
+                code = ExitCode::FAILURE;
+            }
+        }
+    }
+    Ok(code)
+}
+
+/// `synod move-leader`
+#[derive(Args)]
+pub struct MoveLeader {
+    /// The ID of the member that is to lead, in hexadecimal
+    #[arg(value_name = "MEMBER-ID", value_parser = print::parse_hex)]
+    to: u64,
+}
+
+pub(super) async fn move_leader(connection: &Connection, to: &MoveLeader) -> Result<ExitCode> {
+    // Only the leader can hand over.
+    for endpoint in &connection.endpoints {
+        let Ok(mut client) = connection.connect_at(endpoint).await else {
+            continue;
+        };
+        let asked = connection.ask::<pb::StatusResponse>(&mut client, Method::Status, &pb::StatusRequest {});
+        let Ok(status) = asked.await else { continue };
+        let member = status.header.map_or(0, |header| header.member_id);
+        if status.leader != member {
+            continue;
+        }
+        let request = pb::MoveLeaderRequest { target_id: to.to };
+        let done = |_: &pb::MoveLeaderResponse| {
+            format!("Leadership transferred from {} to {}", print::hex(member), print::hex(to.to))
+        };
+        change(connection, &mut client, Method::MoveLeader, &request, done).await?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let endpoints: Vec<String> = connection.endpoints.iter().map(ToString::to_string).collect();
+    let advice = if Style::get().is_etcdctl { "" } else { ": --endpoints must contain the leader's" };
+    let error = anyhow!("no leader endpoint given at [{}]{advice}", endpoints.join(" "));
+    Err(with_status(etcdctl_status::BAD_ARGUMENTS, error))
+}
+
+/// `synod downgrade`
+#[derive(Subcommand)]
+pub enum Downgrade {
+    /// Check whether the cluster can go back to a version
+    Validate {
+        /// The version, like 3.6
+        version: String,
+    },
+    /// Let members of an older version join
+    Enable {
+        /// The version, like 3.6
+        version: String,
+    },
+    /// Give the downgrade up
+    Cancel,
+}
+
+pub(super) async fn downgrade(connection: &Connection, downgrade: &Downgrade) -> Result<ExitCode> {
+    let (action, version, name) = match downgrade {
+        Downgrade::Validate { version } => (DowngradeAction::Validate, version.clone(), "validate"),
+        Downgrade::Enable { version } => (DowngradeAction::Enable, version.clone(), "enable"),
+        Downgrade::Cancel => (DowngradeAction::Cancel, String::new(), "cancel"),
+    };
+    let mut client = connection.connect().await?;
+    let request = pb::DowngradeRequest { action: action.into(), version };
+    let done = |answer: &pb::DowngradeResponse| {
+        format!("Downgrade {name} success, cluster version {}", answer.version)
+    };
+    change(connection, &mut client, Method::Downgrade, &request, done).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// `version`: of this program, and of the API that it speaks.
+pub(crate) fn version() -> ExitCode {
+    let own = match Style::get().is_etcdctl {
+        true => format!("etcdctl version: {ETCD_VERSION}"),
+        false => format!("synod version: {}", env!("CARGO_PKG_VERSION")),
+    };
+    print::say(&format!("{own}\nAPI version: {}", api_version()));
+    ExitCode::SUCCESS
+}
+
+/// The version of the API, without the last number.
+pub(super) fn api_version() -> &'static str {
+    ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(api, _)| api)
+}

@@ -1,0 +1,21 @@
+//! A member's flags, which `serve` takes, and the commands that create a data directory take, too.
+
+use std::ffi::OsString;
+
+use synod_front::values::ConfigError;
+use synod_member::config::{self, Invocation};
+
+/// Without --data-dir, the data directory is the member's name with this extension.
+pub const DIRECTORY_SUFFIX: &str = "synod";
+
+/// Parses a member's flags and the environment variables.
+///
+/// # Errors
+/// If a flag is unknown or lacks its value.
+pub fn read(arguments: &[String]) -> Result<Invocation, ConfigError> {
+    config::parse(arguments, std::env::vars_os().filter_map(text))
+}
+
+fn text((name, value): (OsString, OsString)) -> Option<(String, String)> {
+    Some((name.into_string().ok()?, value.into_string().ok()?))
+}

@@ -1,0 +1,109 @@
+//! The `migrate` command: moves the contents of an etcd cluster into a new Synod cluster.
+//!
+//! A running etcd is copied with a snapshot and followed with a watch, until the copy is up to date. The change-over then makes
+//! the source refuse writes with the alarm that etcd has for damaged clusters, waits for the last write, compares HashKV of
+//! both sides, and founds the new cluster. Disarming the alarm is the way back.
+//!
+//! `source` talks to the running cluster, `change_over` follows it and does the last steps, `destination` is where the contents
+//! go, `split` checks the members of the new cluster, and `command_line` prints the commands that come next.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Result, bail};
+use clap::Args;
+use synod_etcd_files::folder::{Folder, Until};
+use synod_member::config::usage;
+
+use super::destination::Destination;
+use super::print::{self, say};
+use super::split::FewerMembers;
+use super::target::{Connection, Target};
+use super::{change_over, command_line};
+
+/// `synod migrate`
+#[derive(Args)]
+#[command(after_help = "Examples:\n  \
+        synod migrate --from 10.0.0.1:2379 --now -- --name m1 --data-dir /var/lib/synod && synod serve --name m1 --data-dir /var/lib/synod\n  \
+        synod migrate --from-dir /var/lib/etcd --into backup.db")]
+pub struct Migrate {
+    /// The running etcd cluster to copy and to follow
+    #[arg(long, value_name = "ENDPOINTS", value_delimiter = ',', required_unless_present = "from_dir")]
+    from: Vec<String>,
+    /// The data directory of a stopped member of etcd
+    #[arg(long, value_name = "DIR", conflicts_with = "from")]
+    from_dir: Option<PathBuf>,
+    /// The directory of its log, if it is a separate one (etcd's --wal-dir)
+    #[arg(long, value_name = "DIR", requires = "from_dir")]
+    wal_dir: Option<PathBuf>,
+    /// Use all entries of its log, even if they may never have been committed: for a cluster that has lost its majority
+    #[arg(long, requires = "from_dir")]
+    uncommitted: bool,
+    /// Change over as soon as the copy is up to date, without being asked to
+    #[arg(long, requires = "from")]
+    now: bool,
+    /// Allow a new cluster that keeps some members of the source and leaves out the others
+    #[arg(long)]
+    fewer_members: bool,
+    /// Save the contents as a snapshot, for `synod snapshot restore` or `etcdutl snapshot restore`
+    #[arg(long, value_name = "FILE")]
+    into: Option<PathBuf>,
+    /// Prepare the data directory of a member of the new cluster: the flags that it will be served with
+    #[arg(last = true, value_name = "FLAGS")]
+    flags: Vec<String>,
+}
+
+pub(super) async fn run(target: &Target, migrate: &Migrate) -> Result<ExitCode> {
+    // Members of a cluster without a majority are left out as a matter of course.
+    let fewer = match migrate.fewer_members || migrate.uncommitted {
+        true => FewerMembers::Intended,
+        false => FewerMembers::Refused,
+    };
+    let Some(destination) = Destination::new(migrate.into.as_deref(), &migrate.flags, fewer)? else {
+        print::plain(usage("synod migrate --from ENDPOINTS --").as_bytes());
+        return Ok(ExitCode::SUCCESS);
+    };
+    match &migrate.from_dir {
+        Some(folder) => read_folder(migrate, folder, &destination)?,
+        None => {
+            let target = Target { endpoints: migrate.from.clone(), ..target.clone() };
+            let disarm = command_line::disarm(&target);
+            change_over::follow(&Connection::new(&target)?, migrate.now, destination, &disarm).await?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn read_folder(migrate: &Migrate, path: &Path, destination: &Destination) -> Result<()> {
+    let Some(mut folder) = Folder::find(path) else {
+        bail!(
+            "{} is no data folder of etcd: there is no member/snap/db in it, nor a log in member/wal",
+            path.display()
+        )
+    };
+    if let Some(wal) = &migrate.wal_dir {
+        folder = folder.with_wal(wal);
+    }
+    let holding = folder.read(if migrate.uncommitted { Until::End } else { Until::Committed })?;
+    let (store, contents) = (holding.store, holding.contents);
+    say(&format!(
+        "{}: member {:x} of the etcd cluster {:x}: revision {}, {} keys, {} leases, {} users",
+        path.display(),
+        holding.member,
+        holding.cluster,
+        store.revision(),
+        store.keys_held(),
+        store.leases().len(),
+        contents.auth.users.len()
+    ));
+    if holding.beyond > 0 {
+        say(&format!(
+            "{} entries more may or may not have been committed: other members know. If there are none left, --uncommitted uses these entries, too",
+            holding.beyond
+        ));
+    }
+    destination.check_members(&Vec::from_iter(contents.members.into_values()))?;
+    destination.fill(store).inspect_err(|_| destination.clear())?;
+    say(&format!("next: {}", destination.next_step()));
+    Ok(())
+}

@@ -1,0 +1,276 @@
+//! The `make-mirror` command: copies keys to another cluster, and their changes as they come.
+//!
+//! Revisions, versions and leases are the destination's own; `migrate` keeps them.
+
+use std::cell::Cell;
+use std::collections::HashSet;
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use bytes::Bytes;
+use clap::{ArgAction, Args, value_parser};
+use prost::Message;
+use synod_api::Method;
+use synod_api::etcdserverpb as pb;
+use synod_api::etcdserverpb::request_op::Request;
+use synod_api::mvccpb::event::EventType;
+use synod_api::mvccpb::{Event, KeyValue};
+use tokio::sync::mpsc::unbounded_channel;
+
+use super::login::Login;
+use super::security::Security;
+use super::session::Session;
+use super::style::Style;
+use super::target::{Connection, Target};
+use super::{kv, login, print};
+
+/// Keys per page of the first copy.
+const PAGE_KEYS: i64 = 1000;
+/// A transaction of several changes stays below this, and so below the default of --max-request-bytes.
+const TXN_BYTES: usize = 1 << 20;
+/// The watch pauses while so many bytes of changes wait for the destination.
+const BACKLOG_BYTES: usize = 64 << 20;
+/// Between two lines with the number of changes.
+const TELL_EVERY: Duration = Duration::from_secs(30);
+
+/// `synod make-mirror`
+#[derive(Args)]
+pub struct Mirror {
+    /// The endpoint of the other cluster
+    destination: String,
+    /// Copy only the keys that begin with this
+    #[arg(long, default_value = "", hide_default_value = true)]
+    prefix: String,
+    /// Put this in place of --prefix
+    #[arg(long)]
+    dest_prefix: Option<String>,
+    /// Leave --prefix out at the destination
+    #[arg(long, conflicts_with = "dest_prefix")]
+    no_dest_prefix: bool,
+    /// Copy only the changes from this revision on; 0: everything
+    #[arg(long, default_value_t = 0, value_parser = value_parser!(i64).range(0..), allow_negative_numbers = true)]
+    rev: i64,
+    /// Put so many changes into one transaction at most
+    #[arg(long, default_value_t = 128, value_parser = value_parser!(u64).range(1..))]
+    max_txn_ops: u64,
+    /// Trust the destination with a certificate from these authorities
+    #[arg(long, value_name = "FILE")]
+    dest_cacert: Option<PathBuf>,
+    /// Show this certificate to the destination
+    #[arg(long, value_name = "FILE", requires = "dest_key")]
+    dest_cert: Option<PathBuf>,
+    /// The key of --dest-cert
+    #[arg(long, value_name = "FILE", requires = "dest_cert")]
+    dest_key: Option<PathBuf>,
+    /// Plain text to the destination, unless another flag or https:// asks for TLS
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = ArgAction::Set)]
+    dest_insecure_transport: bool,
+    /// User at the destination, as NAME or NAME:PASSWORD [default: that of the source]
+    #[arg(long, value_name = "NAME[:PASSWORD]")]
+    dest_user: Option<String>,
+    /// Password of --dest-user
+    #[arg(long, value_name = "PASSWORD", requires = "dest_user")]
+    dest_password: Option<String>,
+}
+
+/// The other cluster, and what was done there.
+struct Destination<'a> {
+    mirror: &'a Mirror,
+    session: Session<'a>,
+    changes: &'a Cell<u64>,
+}
+
+pub(super) async fn run(target: &Target, connection: &Connection, mirror: &Mirror) -> Result<ExitCode> {
+    let text =
+        |path: &Option<PathBuf>| path.as_ref().map_or(String::new(), |path| path.display().to_string());
+    let mut security =
+        Security::new(&text(&mirror.dest_cacert), &text(&mirror.dest_cert), &text(&mirror.dest_key), false);
+    security.is_forced = !mirror.dest_insecure_transport;
+    // The source's user is registered already; doing so again would prompt for its password again.
+    let target = Target {
+        endpoints: vec![mirror.destination.clone()],
+        security,
+        login: Login::default(),
+        ..target.clone()
+    };
+    let other = Connection::new(&target)?;
+    let user = login::identity(mirror.dest_user.as_deref(), mirror.dest_password.as_deref(), "dest-")?;
+    if let Some((name, password)) = user {
+        synod_client::login::register_at(other.endpoints[0].addresses().await?, &name, &password);
+    }
+    let changes = Cell::new(0);
+    let mut destination = Destination { mirror, session: Session::open(&other).await?, changes: &changes };
+    let mut source = Session::open(connection).await?;
+    // A page may be large.
+    source.timeout = None;
+
+    let key = if mirror.prefix.is_empty() { Bytes::from_static(b"\0") } else { mirror.prefix.clone().into() };
+    let range_end: Bytes = kv::prefix_end(mirror.prefix.as_bytes()).into();
+    let start_revision = match mirror.rev {
+        0 => copy(&mut source, &mut destination, &key, &range_end).await? + 1,
+        revision => revision,
+    };
+    let mut create = pb::WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+    let mut ticks = tokio::time::interval(TELL_EVERY);
+    if Style::get().is_etcdctl {
+        ticks.reset();
+    }
+    loop {
+        let following = follow(&mut source, &mut destination, create.clone());
+        tokio::pin!(following);
+        create.start_revision = loop {
+            tokio::select! {
+                next = &mut following => break next?,
+                _ = ticks.tick() => print::say(&changes.get().to_string()),
+            }
+        };
+    }
+}
+
+/// Applies changes until the destination has fallen far behind and caught up again; returns the next revision.
+async fn follow(
+    source: &mut Session<'_>,
+    to: &mut Destination<'_>,
+    create: pb::WatchCreateRequest,
+) -> Result<i64> {
+    let (sender, mut receiver) = unbounded_channel();
+    let (backlog, mut next, mut cancelled) = (Cell::new(0), create.start_revision, None);
+    let reading = async {
+        // Dropped when the watch ends, which lets the writer finish.
+        let sender = sender;
+        let watching = source.watch(create, |response| {
+            if response.canceled {
+                cancelled = Some(response);
+            } else if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref()) {
+                next = last.mod_revision + 1;
+                backlog.set(backlog.get() + response.encoded_len());
+                let _ = sender.send(response);
+            }
+            if backlog.get() > BACKLOG_BYTES { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        watching.await
+    };
+    let writing = async {
+        while let Some(response) = receiver.recv().await {
+            backlog.set(backlog.get() - response.encoded_len());
+            to.apply(response.events).await?;
+        }
+        Ok(())
+    };
+    tokio::try_join!(reading, writing)?;
+    match cancelled {
+        None => Ok(next),
+        Some(last) if last.compact_revision == 0 => bail!("the watch was cancelled: {}", last.cancel_reason),
+        Some(_) if Style::get().is_etcdctl => bail!("etcdserver: mvcc: required revision has been compacted"),
+        Some(_) => bail!(
+            "the source has compacted revision {next}, which is not mirrored yet; start again without --rev"
+        ),
+    }
+}
+
+/// Copies all keys as of one revision, and returns that.
+async fn copy(source: &mut Session<'_>, to: &mut Destination<'_>, key: &Bytes, end: &Bytes) -> Result<i64> {
+    let (mut from, mut revision) = (key.clone(), 0);
+    loop {
+        let request = pb::RangeRequest {
+            key: from,
+            range_end: end.clone(),
+            limit: PAGE_KEYS,
+            revision,
+            ..pb::RangeRequest::default()
+        };
+        let page: pb::RangeResponse = source.call(Method::Range, &request).await?;
+        if revision == 0 {
+            revision = page.header.map_or(0, |header| header.revision);
+        }
+        let Some(last) = page.kvs.last() else { return Ok(revision) };
+        from = [&last.key[..], b"\0"].concat().into();
+        to.write(page.kvs.into_iter().map(|pair| (EventType::Put, pair)).collect()).await?;
+        if !page.more {
+            return Ok(revision);
+        }
+    }
+}
+
+impl Destination<'_> {
+    /// Applies changes; those of one revision stay together, as far as --max-txn-ops allows.
+    async fn apply(&mut self, events: Vec<Event>) -> Result<()> {
+        let mut events = events.into_iter().filter_map(|event| Some((event.r#type(), event.kv?))).peekable();
+        while let Some(first) = events.next() {
+            let revision = first.1.mod_revision;
+            let mut changes = vec![first];
+            while let Some(change) = events.next_if(|(_, pair)| pair.mod_revision == revision) {
+                changes.push(change);
+            }
+            self.write(changes).await?;
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, changes: Vec<(EventType, KeyValue)>) -> Result<()> {
+        let mut rest = &changes[..];
+        while !rest.is_empty() {
+            let some;
+            (some, rest) = rest.split_at(txn_length(rest, self.mirror.max_txn_ops as usize));
+            let success = some.iter().map(|(kind, pair)| {
+                let key = self.renamed(&pair.key);
+                let request = match kind {
+                    EventType::Put => Request::RequestPut(pb::PutRequest {
+                        key,
+                        value: pair.value.clone(),
+                        ..pb::PutRequest::default()
+                    }),
+                    EventType::Delete => Request::RequestDeleteRange(pb::DeleteRangeRequest {
+                        key,
+                        ..pb::DeleteRangeRequest::default()
+                    }),
+                };
+                pb::RequestOp { request: Some(request) }
+            });
+            let txn = pb::TxnRequest { success: success.collect(), ..pb::TxnRequest::default() };
+            self.session.call::<pb::TxnResponse>(Method::Txn, &txn).await?;
+            self.changes.set(self.changes.get() + some.len() as u64);
+        }
+        Ok(())
+    }
+
+    fn renamed(&self, key: &Bytes) -> Bytes {
+        let Mirror { prefix, dest_prefix, no_dest_prefix, .. } = self.mirror;
+        match dest_prefix {
+            None if !no_dest_prefix => key.clone(),
+            other => [other.as_deref().unwrap_or_default().as_bytes(), &key[prefix.len()..]].concat().into(),
+        }
+    }
+}
+
+/// How many of these changes fit into one transaction; at least one. A transaction cannot change a key twice.
+fn txn_length(changes: &[(EventType, KeyValue)], operations_max: usize) -> usize {
+    let (mut keys, mut bytes) = (HashSet::new(), 0);
+    let fits = |(_, pair): &&(EventType, KeyValue)| {
+        bytes += pair.key.len() + pair.value.len();
+        bytes <= TXN_BYTES && keys.insert(pair.key.clone())
+    };
+    changes.iter().take(operations_max).take_while(fits).count().max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Transactions respect the limits of a server.
+    #[test]
+    fn transactions_are_split() {
+        let put = |key: &'static str, bytes: usize| {
+            (
+                EventType::Put,
+                KeyValue { key: key.into(), value: vec![0; bytes].into(), ..KeyValue::default() },
+            )
+        };
+        assert_eq!(txn_length(&[put("a", 1), put("b", 1), put("c", 1)], 2), 2);
+        assert_eq!(txn_length(&[put("a", 1), put("b", 1), put("a", 1)], 9), 2);
+        assert_eq!(txn_length(&[put("a", TXN_BYTES), put("b", 1)], 9), 1);
+    }
+}

@@ -1,0 +1,235 @@
+//! Output of responses.
+//!
+//! Programs get keys and values unchanged. On a terminal, control characters in them are escaped, because they could
+//! move the cursor or do worse, and colours are used unless `NO_COLOR` is set or the terminal has none.
+
+use std::io::{self, IsTerminal, Write};
+
+use anyhow::Result;
+use comfy_table::{Table, presets};
+use prost::Message;
+use synod_api::Method;
+use synod_api::mvccpb::KeyValue;
+
+use super::response;
+use super::style::{Format, Style};
+
+/// An ANSI colour.
+#[derive(Clone, Copy)]
+pub(super) enum Ink {
+    Bold = 1,
+    Red = 31,
+    Green = 32,
+}
+
+/// Whether to use colours: <https://no-color.org>.
+pub(super) fn colours() -> bool {
+    std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+        && std::env::var_os("TERM").is_some_and(|name| name != "dumb")
+}
+
+/// Writes a line; a closed pipe ends the program silently, as readers of pipes expect.
+pub(super) fn line(bytes: &[u8]) {
+    let mut out = io::stdout().lock();
+    check(out.write_all(bytes).and_then(|()| out.write_all(b"\n")));
+}
+
+/// Writes bytes as they are.
+fn write(bytes: &[u8]) {
+    let mut out = io::stdout().lock();
+    check(out.write_all(bytes).and_then(|()| out.flush()));
+}
+
+/// Ends the program if its output failed; a closed pipe ends it silently.
+fn check(written: io::Result<()>) {
+    match written {
+        Ok(()) => {}
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::exit(0),
+        Err(error) => {
+            eprintln!("synod: the answer cannot be written: {error}");
+            std::process::exit(1);
+        }
+    }
+}
+
+/// Writes a line of text.
+pub(super) fn say(text: &str) {
+    line(text.as_bytes());
+}
+
+/// Writes a coloured line on a terminal.
+pub(super) fn inked(ink: Ink, bytes: &[u8]) {
+    if !io::stdout().is_terminal() {
+        return line(bytes);
+    }
+    let text = harmless(bytes);
+    match colours() {
+        true => line(format!("\x1b[{}m{text}\x1b[0m", ink as u8).as_bytes()),
+        false => line(text.as_bytes()),
+    }
+}
+
+/// Writes an error to standard error.
+pub(super) fn complain(error: &anyhow::Error) {
+    let name = if Style::get().is_etcdctl { "Error" } else { "synod" };
+    match colours() && io::stderr().is_terminal() {
+        true => eprintln!("\x1b[{}m{name}:\x1b[0m {error:#}", Ink::Red as u8),
+        false => eprintln!("{name}: {error:#}"),
+    }
+}
+
+/// Escapes control characters, except for line breaks and tabs.
+fn harmless(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    for letter in String::from_utf8_lossy(bytes).chars() {
+        match letter {
+            '\n' | '\t' => text.push(letter),
+            _ if letter.is_control() => text.extend(letter.escape_default()),
+            _ => text.push(letter),
+        }
+    }
+    text
+}
+
+/// Prints a response for a program, in the format that was asked for.
+pub(super) fn json(method: Method, answer: &impl Message) -> Result<()> {
+    write(&response::written(method, answer)?);
+    Ok(())
+}
+
+/// Prints the responses of several endpoints, each with its endpoint.
+pub(super) fn json_of_each(name: &str, method: Method, answers: &[(String, impl Message)]) -> Result<()> {
+    write(&response::written_of_each(name, method, answers)?);
+    Ok(())
+}
+
+/// Prints a key alone; etcdctl leaves the value's line empty.
+pub(super) fn key(key: &[u8]) {
+    match Style::get().hex {
+        true => line(response::hexadecimal(key).as_bytes()),
+        false => plain(key),
+    }
+    if Style::get().is_etcdctl {
+        line(b"");
+    }
+}
+
+/// Prints a pair as two lines.
+pub(super) fn pair(pair: &KeyValue) {
+    if Style::get().hex {
+        line(response::hexadecimal(&pair.key).as_bytes());
+        return line(response::hexadecimal(&pair.value).as_bytes());
+    }
+    inked(Ink::Bold, &pair.key);
+    plain(&pair.value);
+}
+
+/// Prints a value alone.
+pub(super) fn value(value: &[u8]) {
+    match Style::get().hex && Style::get().is_etcdctl {
+        true => line(response::hexadecimal(value).as_bytes()),
+        false => plain(value),
+    }
+}
+
+/// Prints a value or other client data.
+pub fn plain(bytes: &[u8]) {
+    match io::stdout().is_terminal() {
+        true => line(harmless(bytes).as_bytes()),
+        false => line(bytes),
+    }
+}
+
+/// Prints a table with a header.
+pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>) {
+    if Style::get().is_etcdctl {
+        return say(&boxed(head, &rows));
+    }
+    let mut table = Table::new();
+    table.load_preset(presets::ASCII_FULL_CONDENSED).set_header(head.iter().map(|word| word.to_uppercase()));
+    // Tables are for people, so control characters are always escaped.
+    table.add_rows(rows.iter().map(|row| row.iter().map(|cell| harmless(cell.as_bytes()))));
+    line(table.to_string().as_bytes());
+}
+
+/// A table as etcd's tools draw it: the header centred, the rows aligned to the right.
+fn boxed(head: &[&str], rows: &[Vec<String>]) -> String {
+    let rows: Vec<Vec<String>> =
+        rows.iter().map(|row| row.iter().map(|cell| harmless(cell.as_bytes())).collect()).collect();
+    let width = |column: usize| {
+        rows.iter().map(|row| row[column].chars().count()).fold(head[column].len(), usize::max)
+    };
+    let widths: Vec<usize> = (0..head.len()).map(width).collect();
+    let rule = |[left, middle, right]: [&str; 3]| {
+        let parts: Vec<String> = widths.iter().map(|width| "─".repeat(width + 2)).collect();
+        format!("{left}{}{right}", parts.join(middle))
+    };
+    let centred = head.iter().zip(&widths).map(|(name, width)| format!("│ {:^width$} ", name.to_uppercase()));
+    let mut lines = vec![rule(["┌", "┬", "┐"]), centred.collect::<String>() + "│"];
+    lines.extend((!rows.is_empty()).then(|| rule(["├", "┼", "┤"])));
+    for row in &rows {
+        lines.push(
+            row.iter().zip(&widths).map(|(cell, width)| format!("│ {cell:>width$} ")).collect::<String>()
+                + "│",
+        );
+    }
+    lines.push(rule(["└", "┴", "┘"]));
+    lines.join("\n")
+}
+
+/// Prints rows as a table, or as lines with commas.
+pub(super) fn rows(format: Format, head: &[&str], rows: Vec<Vec<String>>) {
+    match format {
+        Format::Table => table(head, rows),
+        _ => rows.iter().for_each(|row| say(&row.join(", "))),
+    }
+}
+
+/// Formats an id as etcd's tools do.
+pub(super) fn hex(id: u64) -> String {
+    format!("{id:x}")
+}
+
+/// Formats a size with a unit.
+pub(super) fn size(bytes: i64) -> String {
+    let units = [("GB", 1e9), ("MB", 1e6), ("kB", 1e3)];
+    let bytes = bytes as f64;
+    match units.into_iter().find(|(_, size)| bytes >= *size) {
+        // As etcd's tools round it.
+        Some((unit, size)) if bytes >= 9.95 * size => format!("{:.0} {unit}", bytes / size),
+        Some((unit, size)) => format!("{:.1} {unit}", bytes / size),
+        None => format!("{bytes:.0} B"),
+    }
+}
+
+/// Parses a hexadecimal id, with or without 0x.
+pub(super) fn parse_hex(word: &str) -> Result<u64, String> {
+    u64::from_str_radix(word.trim_start_matches("0x"), 16)
+        .map_err(|_| format!("'{word}' is not an id: up to 16 hexadecimal digits"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The comparison with etcdctl ignores the width of columns, so this checks it.
+    #[test]
+    fn cells_are_aligned_as_by_etcdctl() {
+        let table = boxed(&["id", "is learner"], &[vec!["abcde".to_owned(), "false".to_owned()]]);
+        let expected = [
+            "┌───────┬────────────┐",
+            "│  ID   │ IS LEARNER │",
+            "├───────┼────────────┤",
+            "│ abcde │      false │",
+            "└───────┴────────────┘",
+        ];
+        assert_eq!(table, expected.join("\n"));
+    }
+
+    /// Control characters in keys and values are escaped; other text is unchanged.
+    #[test]
+    fn control_characters_are_written_out() {
+        assert_eq!(harmless(b"a\x1b[2J\x00\tb\n"), "a\\u{1b}[2J\\u{0}\tb\n");
+        assert_eq!(harmless("Grüße".as_bytes()), "Grüße");
+    }
+}

@@ -1,0 +1,242 @@
+//! The `snapshot` command: saves a store to a file, inspects it, and creates a new cluster from it.
+
+use std::fs::File;
+use std::io::Write;
+use std::ops::ControlFlow;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, anyhow, bail};
+use clap::Subcommand;
+use serde_json::json;
+use synod_api::{Method, etcdserverpb as pb};
+use synod_etcd_files::image::{self as etcd, Status};
+use synod_front::service::SECTOR_BYTES;
+use synod_member::config::{self, Invocation, Settings, usage};
+use synod_member::restore::{self, Hash, Image};
+
+use super::print;
+use super::style::{Format, Style};
+use super::target::{Connection, explain};
+use super::usage::Usage;
+use crate::member_flags;
+
+/// `synod snapshot`
+#[derive(Subcommand)]
+pub enum Snapshot {
+    /// Save a snapshot of the store of one member
+    Save {
+        /// The file to write
+        file: PathBuf,
+    },
+    /// Print what a saved snapshot contains, of Synod or of etcd
+    Status {
+        /// The file
+        file: PathBuf,
+    },
+    /// Create a new cluster from a saved snapshot: prepares the data folder of one member
+    ///
+    /// Run it once for each member, with the same file and the flags that the member will be served with; then serve
+    /// them. Keys, revisions, leases and users are kept; the members of the old cluster are not. Snapshots of etcd can be
+    /// restored, too. A storage file that was copied from a data folder has no hash: `--skip-hash-check`.
+    ///
+    /// If clients have continued since the snapshot was saved, raise the revision above what they have seen, by the
+    /// same number on every member: `--bump-revision N --mark-compacted`. Their watches then end as compacted, and they
+    /// read the state again.
+    #[command(
+        after_help = "Example:\n  synod snapshot restore backup.db --name m1 --data-dir /var/lib/synod --initial-cluster m1=http://10.0.0.1:2380 \\\n    \
+        --initial-advertise-peer-urls http://10.0.0.1:2380 --bump-revision 1000000000 --mark-compacted"
+    )]
+    Restore {
+        /// The file
+        file: PathBuf,
+        /// The member's flags, as for `synod serve`
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "FLAGS")]
+        flags: Vec<String>,
+    },
+}
+
+impl Snapshot {
+    /// Whether the command needs no cluster.
+    pub(super) fn is_offline(&self) -> bool {
+        !matches!(self, Snapshot::Save { .. })
+    }
+}
+
+pub(super) async fn run(connection: &Connection, snapshot: &Snapshot) -> Result<ExitCode> {
+    match snapshot {
+        Snapshot::Save { file } => save(connection, file).await,
+        offline => self::offline(connection.format, offline),
+    }
+}
+
+/// Runs a command that needs no cluster.
+pub(super) fn offline(format: Format, snapshot: &Snapshot) -> Result<ExitCode> {
+    match snapshot {
+        Snapshot::Save { .. } => unreachable!("it needs a cluster"),
+        Snapshot::Status { file } => status(format, file),
+        Snapshot::Restore { file, flags } => restore(file, flags),
+    }
+}
+
+async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
+    let mut client = connection.connect().await?;
+    // The file gets its final name once it is complete, so that a partial snapshot is never mistaken for a whole one.
+    let mut part = file.as_os_str().to_owned();
+    part.push(".part");
+    let part = PathBuf::from(part);
+    // A file that an interrupted run has left would keep its mode.
+    let _ = std::fs::remove_file(&part);
+    let out = File::options().write(true).create_new(true).mode(0o600).open(&part);
+    let mut out = out.with_context(|| format!("cannot write {}", part.display()))?;
+    let (mut failed, mut bytes, mut left, mut version) = (None, 0u64, 0u64, String::new());
+    let ended = client
+        .stream(Method::Snapshot, &pb::SnapshotRequest::default(), |answer: pb::SnapshotResponse| {
+            bytes += answer.blob.len() as u64;
+            left = answer.remaining_bytes;
+            version = answer.version;
+            match out.write_all(&answer.blob) {
+                Ok(()) => ControlFlow::Continue(()),
+                Err(error) => {
+                    failed = Some(error);
+                    ControlFlow::Break(())
+                }
+            }
+        })
+        .await;
+    let saved = ended.map_err(|error| explain(error, "")).and_then(|()| match failed {
+        Some(error) => Err(error).with_context(|| format!("cannot write {}", part.display())),
+        None if left > 0 || bytes == 0 => bail!("the snapshot ended {left} bytes too early"),
+        None => {
+            out.sync_all()?;
+            std::fs::rename(&part, file).with_context(|| format!("cannot write {}", file.display()))
+        }
+    });
+    if let Err(error) = saved {
+        // A partial file is useless.
+        let _ = std::fs::remove_file(&part);
+        return Err(error);
+    }
+    if Style::get().is_etcdctl {
+        print::say(&format!("Snapshot saved at {}", file.display()));
+        if !version.is_empty() {
+            print::say(&format!("Server version {version}"));
+        }
+        return Ok(ExitCode::SUCCESS);
+    }
+    print::say(&format!("snapshot saved at {} ({})", file.display(), print::size(bytes as i64)));
+    Ok(ExitCode::SUCCESS)
+}
+
+fn status(format: Format, file: &Path) -> Result<ExitCode> {
+    // A storage file that was copied out of etcd's data directory consists of whole pages, and has no hash.
+    let is_copied = std::fs::metadata(file).is_ok_and(|found| found.len() % SECTOR_BYTES == 0);
+    let image = Image::open(file, if is_copied { Hash::Skipped } else { Hash::Checked })?;
+    let status = match image.db() {
+        Some(db) => etcd::status(db).map_err(|error| error.within(file))?,
+        None => {
+            let (store, _) = image.read()?;
+            let hash = store.view().hash_kv(0).map_err(|error| anyhow!("{}: {error}", file.display()))?.hash;
+            let total_keys = store.keys_held() as u64;
+            let (revision, total_size) = (store.revision(), store.size());
+            Status { hash, revision, total_keys, total_size, version: String::new() }
+        }
+    };
+    let Status { hash, revision, total_keys, total_size, version } = status;
+    if Style::get().format == Format::Fields {
+        print::say(&format!(
+            "\"Hash\" : {hash}\n\"Revision\" : {revision}\n\"Keys\" : {total_keys}\n\"Size\" : {total_size}\n\"Version\" : {version}"
+        ));
+        return Ok(ExitCode::SUCCESS);
+    }
+    if format == Format::Json {
+        let object = json!({
+            "hash": hash,
+            "revision": revision,
+            "totalKey": total_keys,
+            "totalSize": total_size,
+            "version": version,
+        });
+        print::say(&object.to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
+    // etcdutl prints this hash in hexadecimal.
+    let (hash, size) = (print::hex(hash.into()), print::size(total_size as i64));
+    let row = vec![hash, revision.to_string(), total_keys.to_string(), size, version];
+    print::rows(format, &["hash", "revision", "total keys", "total size", "version"], vec![row]);
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The flags that only `restore` has, as in etcdutl.
+struct RestoreFlags {
+    /// The revision is raised by this.
+    bump: u64,
+    hash: Hash,
+}
+
+/// Removes those flags from the member's flags.
+fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
+    let (mut bump, mut marks, mut skips, mut others) = (0, false, false, Vec::new());
+    let switch = |name: &str, value: Option<&str>| {
+        let value = value.unwrap_or("true");
+        value.parse().map_err(|_| Usage(format!("--{name}={value}: allowed is true or false")))
+    };
+    let mut words = flags.iter();
+    while let Some(word) = words.next() {
+        let body = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).unwrap_or_default();
+        let (name, value) = body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value)));
+        match name {
+            "bump-revision" => {
+                let value = value.or_else(|| words.next().map(String::as_str)).unwrap_or_default();
+                bump = value.parse().map_err(|_| {
+                    Usage(format!("--bump-revision={value}: allowed is a whole number from 0"))
+                })?;
+            }
+            "mark-compacted" => marks = switch(name, value)?,
+            "skip-hash-check" => skips = switch(name, value)?,
+            // It tunes etcd's storage engine.
+            "initial-memory-map-size" => drop(value.or_else(|| words.next().map(String::as_str))),
+            _ => others.push(word.clone()),
+        }
+    }
+    let hash = if skips { Hash::Skipped } else { Hash::Checked };
+    match marks == (bump > 0) {
+        true => Ok((RestoreFlags { bump, hash }, others)),
+        false => {
+            let why =
+                "--bump-revision and --mark-compacted go together: what lies between the revisions never was";
+            Err(Usage(why.to_owned()).into())
+        }
+    }
+}
+
+fn restore(file: &Path, flags: &[String]) -> Result<ExitCode> {
+    let (RestoreFlags { bump, hash }, flags) = restore_flags(flags)?;
+    // As etcdutl does, ignore the ETCD_ variables: a start script runs this with those of the member.
+    let values = match config::parse(&flags, std::iter::empty())? {
+        Invocation::Run(values) => values,
+        Invocation::Help | Invocation::Version => {
+            print::plain(usage("synod snapshot restore FILE").as_bytes());
+            return Ok(ExitCode::SUCCESS);
+        }
+    };
+    // etcdutl's folder is the one that etcd uses without --data-dir.
+    let suffix = if Style::get().is_etcdctl { "etcd" } else { member_flags::DIRECTORY_SUFFIX };
+    let settings = Settings::from_values(&values, suffix)?;
+    restore::restore(&settings, &Image::open(file, hash)?, bump)?;
+    let members = settings.founding.cluster.by_id().into_iter();
+    let mut lines: Vec<_> =
+        members.map(|(id, name, urls)| format!("added member {id}: {name}, {urls:?}")).collect();
+    let data_dir = settings.data_dir.display();
+    lines.push(format!(
+        "{data_dir} holds member {} of a new cluster: serve it with this --data-dir",
+        settings.name
+    ));
+    // etcdutl leaves standard output empty.
+    match Style::get().is_etcdctl {
+        true => eprintln!("{}", lines.join("\n")),
+        false => print::say(&lines.join("\n")),
+    }
+    Ok(ExitCode::SUCCESS)
+}

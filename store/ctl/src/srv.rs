@@ -1,0 +1,74 @@
+//! Looks up DNS SRV records with etcd's service names.
+
+use anyhow::{Context, Result, bail};
+use hickory_resolver::TokioResolver;
+use hickory_resolver::proto::rr::RData;
+use synod_front::values::Address;
+
+/// The services for clients, that with TLS first, and the schemes of their URLs.
+const CLIENT_SERVICES: [(&str, &str); 2] = [("etcd-client-ssl", "https"), ("etcd-client", "http")];
+
+/// The result of one lookup of both services.
+pub struct Records {
+    /// Sorted, because servers return records in any order. Never empty.
+    pub urls: Vec<Address>,
+    /// Why there may be more records.
+    pub failure: Option<String>,
+}
+
+/// The endpoints for clients, as etcdctl finds them.
+pub(crate) async fn endpoints(domain: &str, suffix: &str) -> Result<Vec<String>> {
+    let records = look_up(&system_resolver()?, domain, suffix, CLIENT_SERVICES).await?;
+    Ok(records.urls.iter().map(Address::to_string).collect())
+}
+
+/// A resolver with the system's configuration.
+///
+/// # Errors
+/// If that cannot be read.
+pub fn system_resolver() -> Result<TokioResolver> {
+    let resolver = TokioResolver::builder_tokio().and_then(|builder| builder.build());
+    resolver.context("cannot read the DNS configuration (/etc/resolv.conf)")
+}
+
+/// Looks up the records of a domain; `suffix` is appended to the services' names. Without a final dot, the search list
+/// applies to the domain.
+///
+/// # Errors
+/// If no record is found.
+pub async fn look_up(
+    resolver: &TokioResolver,
+    domain: &str,
+    suffix: &str,
+    services: [(&str, &str); 2],
+) -> Result<Records> {
+    let suffix = if suffix.is_empty() { String::new() } else { format!("-{suffix}") };
+    let names =
+        services.map(|(service, scheme)| (format!("_{service}{suffix}._tcp.{}", domain.trim()), scheme));
+    let (mut urls, mut failure) = (Vec::new(), None);
+    for (name, scheme) in &names {
+        match resolver.srv_lookup(name.as_str()).await {
+            Ok(found) => {
+                for record in found.answers() {
+                    // The target "." says that the service is not offered (RFC 2782).
+                    if let RData::SRV(srv) = &record.data
+                        && !srv.target.is_root()
+                    {
+                        let host = srv.target.to_ascii();
+                        let url = format!("{scheme}://{}:{}", host.trim_end_matches('.'), srv.port);
+                        urls.push(Address::parse("discovery-srv", &url)?);
+                    }
+                }
+            }
+            Err(error) if error.is_no_records_found() => {}
+            Err(error) => failure = Some(format!("the lookup of {name} failed: {error}")),
+        }
+    }
+    urls.sort();
+    urls.dedup();
+    match failure {
+        Some(failure) if urls.is_empty() => bail!(failure),
+        None if urls.is_empty() => bail!("there are no SRV records for {} or {}", names[0].0, names[1].0),
+        failure => Ok(Records { urls, failure }),
+    }
+}

@@ -1,0 +1,138 @@
+//! How each endpoint stands: `synod status`, and `endpoint status` with all of etcdctl's columns.
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::Args;
+use synod_api::Method;
+use synod_api::etcdserverpb as pb;
+
+use super::style::{Format, Style};
+use super::target::Connection;
+use super::whom::{Whom, all_of, ask_each};
+use super::{print, response};
+
+/// The endpoints to ask.
+#[derive(Args)]
+pub struct Asked {
+    #[command(flatten)]
+    pub(super) whom: Whom,
+}
+
+type Answer = (String, pb::StatusResponse);
+
+/// The command `status`.
+pub(super) async fn run(connection: &Connection, asked: &Asked) -> Result<ExitCode> {
+    let head =
+        ["endpoint", "id", "version", "db size", "leads", "learner", "term", "index", "applied", "errors"];
+    let row = |(endpoint, answer): Answer| {
+        let mut row =
+            vec![endpoint, print::hex(member(&answer)), answer.version.clone(), print::size(answer.db_size)];
+        row.extend(standing(&answer));
+        row.push(answer.errors.join(" "));
+        row
+    };
+    let (answers, code) = ask(connection, asked).await?;
+    show(connection.format, answers, &head, row)?;
+    Ok(code)
+}
+
+/// The command `endpoint status`.
+pub(super) async fn of_endpoints(connection: &Connection, asked: &Asked) -> Result<ExitCode> {
+    let head = [
+        "endpoint",
+        "id",
+        "version",
+        "storage version",
+        "db size",
+        "in use",
+        "percentage not in use",
+        "quota",
+        "is leader",
+        "is learner",
+        "raft term",
+        "raft index",
+        "raft applied index",
+        "errors",
+        "downgrade target version",
+        "downgrade enabled",
+    ];
+    let row = |(endpoint, answer): Answer| {
+        let unused = match answer.db_size {
+            0 => 0,
+            size => (100 - answer.db_size_in_use * 100 / size).max(0),
+        };
+        let mut row = vec![endpoint, print::hex(member(&answer))];
+        row.extend([answer.version.clone(), answer.storage_version.clone()]);
+        row.extend([answer.db_size, answer.db_size_in_use].map(print::size));
+        row.extend([format!("{unused}%"), print::size(answer.db_size_quota)]);
+        row.extend(standing(&answer));
+        let downgrade = answer.downgrade_info.unwrap_or_default();
+        row.extend([answer.errors.join(", "), downgrade.target_version, downgrade.enabled.to_string()]);
+        row
+    };
+    let (answers, code) = ask(connection, asked).await?;
+    if Style::get().format == Format::Fields {
+        answers.iter().for_each(|(endpoint, answer)| print::say(&status_fields(endpoint, answer)));
+    } else {
+        show(connection.format, answers, &head, row)?;
+    }
+    Ok(code)
+}
+
+/// The member that answered.
+fn member(answer: &pb::StatusResponse) -> u64 {
+    answer.header.as_ref().map_or(0, |header| header.member_id)
+}
+
+/// Whether it leads, whether it is a learner, its term, and how far its log and its store are.
+fn standing(answer: &pb::StatusResponse) -> [String; 5] {
+    let leads = answer.leader == member(answer);
+    let numbers = [answer.raft_term, answer.raft_index, answer.raft_applied_index];
+    let [term, index, applied] = numbers.map(|number| number.to_string());
+    [leads.to_string(), answer.is_learner.to_string(), term, index, applied]
+}
+
+/// Asks the endpoints; a success if all have answered.
+async fn ask(connection: &Connection, asked: &Asked) -> Result<(Vec<Answer>, ExitCode)> {
+    let endpoints = asked.whom.endpoints(connection).await?;
+    let (answers, _) = ask_each(connection, &endpoints, Method::Status, &pb::StatusRequest {}).await;
+    let code = all_of(answers.len(), &endpoints);
+    Ok((answers, code))
+}
+
+fn show(format: Format, answers: Vec<Answer>, head: &[&str], row: fn(Answer) -> Vec<String>) -> Result<()> {
+    if format == Format::Json {
+        return print::json_of_each("Status", Method::Status, &answers);
+    }
+    print::rows(format, head, answers.into_iter().map(row).collect());
+    Ok(())
+}
+
+/// In etcdctl's order, which is not that of the protocol.
+fn status_fields(endpoint: &str, answer: &pb::StatusResponse) -> String {
+    let header = answer.header.unwrap_or_default();
+    let downgrade = answer.downgrade_info.clone().unwrap_or_default();
+    let id =
+        |id: u64| if Style::get().hex && Style::get().is_etcdctl { print::hex(id) } else { id.to_string() };
+    let fields = [
+        ("ClusterID", id(header.cluster_id)),
+        ("MemberID", id(header.member_id)),
+        ("Revision", header.revision.to_string()),
+        ("RaftTerm", header.raft_term.to_string()),
+        ("Version", response::quoted(answer.version.as_bytes())),
+        ("StorageVersion", response::quoted(answer.storage_version.as_bytes())),
+        ("DBSize", answer.db_size.to_string()),
+        ("DBSizeInUse", answer.db_size_in_use.to_string()),
+        ("DBSizeQuota", answer.db_size_quota.to_string()),
+        ("Leader", answer.leader.to_string()),
+        ("IsLearner", answer.is_learner.to_string()),
+        ("RaftIndex", answer.raft_index.to_string()),
+        ("RaftAppliedIndex", answer.raft_applied_index.to_string()),
+        ("Errors", format!("[{}]", answer.errors.join(" "))),
+        ("Endpoint", response::quoted(endpoint.as_bytes())),
+        ("DowngradeTargetVersion", response::quoted(downgrade.target_version.as_bytes())),
+        ("DowngradeEnabled", downgrade.enabled.to_string()),
+    ];
+    fields.map(|(name, value)| format!("\"{name}\" : {value}\n")).concat()
+}

@@ -1,0 +1,278 @@
+//! The `top` command: a live view of members with roles, terms, indexes, rates, latencies, sync times and watchers.
+//!
+//! All data comes from the status call, the member list and the metrics page under etcd's names, so that it works with
+//! etcd, too. Rates are differences between two polls. Read latency is measured here: each poll reads a key as a client
+//! would.
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+use std::pin::pin;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use ratatui::DefaultTerminal;
+use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
+use synod_api::etcdserverpb as pb;
+use tokio::sync::{mpsc, watch};
+
+use super::ends::{Ends, ended_by};
+use super::look::{Look, look_at};
+use super::print;
+use super::screen::{self, Cells, HEAD, ROLE, Sight};
+use super::style::Format;
+use super::target::{Connection, Endpoint};
+
+/// The polls that a graph may show: more than a terminal has columns.
+const POLLS_KEPT: usize = 500;
+
+/// `synod top`
+#[derive(Args)]
+pub struct Top {
+    /// Polling interval, in seconds
+    #[arg(long, default_value_t = 1.0, allow_negative_numbers = true)]
+    every: f64,
+    /// Poll twice, print a table, and exit
+    #[arg(long)]
+    once: bool,
+}
+
+pub(super) async fn run(connection: &Connection, top: &Top) -> Result<ExitCode> {
+    if !(0.1..=3600.0).contains(&top.every) {
+        bail!("--every={}: allowed is 0.1 to 3600 seconds", top.every);
+    }
+    let every = Duration::from_secs_f64(top.every);
+    if top.once {
+        let mut cluster = Cluster::default();
+        cluster.look(&connection.endpoints).await;
+        tokio::time::sleep(every).await;
+        let sight = cluster.look(&connection.endpoints).await;
+        let silent = sight.rows.iter().any(|row| row[ROLE] == "silent");
+        write(connection, sight);
+        return Ok(if silent { ExitCode::FAILURE } else { ExitCode::SUCCESS });
+    }
+    if !std::io::stdout().is_terminal() {
+        bail!("standard output is no terminal; --once prints one table");
+    }
+    if std::env::var_os("TERM").is_none_or(|name| name == "dumb") {
+        bail!("this terminal cannot be drawn on, says TERM; --once prints one table");
+    }
+    let mut ends = Ends::new()?;
+    let mut terminal = ratatui::try_init().context("the terminal cannot be used")?;
+    let outcome = show(connection, every, &mut terminal, &mut ends).await;
+    ratatui::restore();
+    outcome
+}
+
+/// Prints one table, or a JSON object for each member.
+fn write(connection: &Connection, sight: Sight) {
+    let head = HEAD.map(|(name, _)| name);
+    if connection.format != Format::Json {
+        return print::table(&head, sight.rows.into_iter().map(Vec::from).collect());
+    }
+    for row in sight.rows {
+        let row: serde_json::Map<_, _> =
+            head.iter().zip(row).map(|(name, cell)| ((*name).to_owned(), cell.into())).collect();
+        print::say(&serde_json::Value::from(row).to_string());
+    }
+}
+
+/// Polls and draws until a key or a signal ends it. Keys work while members do not respond.
+async fn show(
+    connection: &Connection,
+    every: Duration,
+    terminal: &mut DefaultTerminal,
+    ends: &mut Ends,
+) -> Result<ExitCode> {
+    let (sender, mut sights) = watch::channel(Sight::default());
+    let mut looking = pin!(async {
+        let mut cluster = Cluster::default();
+        loop {
+            sender.send_replace(cluster.look(&connection.endpoints).await);
+            tokio::time::sleep(every).await;
+        }
+    });
+    let (sender, mut events) = mpsc::channel(16);
+    // The thread waits for keys until the program ends.
+    std::thread::spawn(move || {
+        while let Ok(event) = event::read() {
+            if sender.blocking_send(event).is_err() {
+                break;
+            }
+        }
+    });
+    let mut first = 0;
+    loop {
+        let sight = sights.borrow_and_update().clone();
+        let shown = screen::members_shown(terminal.size()?.height);
+        first = first.min(sight.rows.len().saturating_sub(shown));
+        terminal.draw(|frame| screen::draw(frame, &sight, first))?;
+        tokio::select! {
+            () = &mut looking => {}
+            changed = sights.changed() => changed?,
+            event = events.recv() => match event {
+                // The terminal's size may have changed.
+                Some(event) if !is_end(&event) => first = scrolled(&event, first, shown),
+                _ => return Ok(ExitCode::SUCCESS),
+            },
+            signal = ends.asked() => return Ok(ended_by(signal.as_raw())),
+        }
+    }
+}
+
+fn is_end(event: &Event) -> bool {
+    let Event::Key(key) = event else { return false };
+    matches!(key.code, KeyCode::Char('q') | KeyCode::Esc)
+        || (key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL))
+}
+
+/// The first member to show after a key.
+fn scrolled(event: &Event, first: usize, shown: usize) -> usize {
+    let Event::Key(key) = event else { return first };
+    match key.code {
+        KeyCode::Down => first + 1,
+        KeyCode::Up => first.saturating_sub(1),
+        KeyCode::PageDown => first + shown,
+        KeyCode::PageUp => first.saturating_sub(shown),
+        _ => first,
+    }
+}
+
+/// The state kept between polls.
+#[derive(Default)]
+struct Cluster {
+    members: Vec<pb::Member>,
+    /// The member ids by endpoint.
+    ids: BTreeMap<Endpoint, u64>,
+    looks: BTreeMap<Endpoint, Look>,
+    /// The calls a second at the last polls.
+    calls: BTreeMap<Endpoint, Vec<u64>>,
+}
+
+impl Cluster {
+    /// Polls these endpoints, and all members that are at none of them.
+    async fn look(&mut self, given: &[Endpoint]) -> Sight {
+        let mut all = given.to_vec();
+        let mut looks = look_at(given).await;
+        self.learn(&looks);
+        let others =
+            self.members.iter().filter(|member| !all.iter().any(|at| self.id(at) == Some(member.id)));
+        let others: Vec<Endpoint> = others.filter_map(reached_at).filter(|at| !all.contains(at)).collect();
+        looks.append(&mut look_at(&others).await);
+        all.extend(others);
+        self.learn(&looks);
+        for at in &all {
+            let rate =
+                looks.get(at).and_then(|look| rate(self.looks.get(at), look, "grpc_server_handled_total"));
+            let calls = self.calls.entry(at.clone()).or_default();
+            calls.push(rate.map_or(0, |rate| rate.round() as u64));
+            calls.drain(..calls.len().saturating_sub(POLLS_KEPT));
+        }
+        let calls = all.iter().map(|at| self.calls[at].clone()).collect();
+        let rows = all.iter().map(|at| self.row(at, self.looks.get(at), looks.get(at)));
+        // They already count for the majority.
+        let unstarted = self.members.iter().filter(|member| member.client_urls.is_empty()).map(unstarted);
+        let rows = rows.chain(unstarted).collect();
+        let errors: Vec<&str> =
+            looks.values().flat_map(|look| &look.status.errors).map(String::as_str).collect();
+        let errors = errors.join("; ");
+        self.looks = looks;
+        Sight { rows, calls, errors }
+    }
+
+    fn learn(&mut self, looks: &BTreeMap<Endpoint, Look>) {
+        self.ids.extend(looks.iter().map(|(endpoint, look)| (endpoint.clone(), look.id())));
+        if let Some(look) = looks.values().find(|look| !look.members.is_empty()) {
+            self.members.clone_from(&look.members);
+        }
+    }
+
+    /// The id of the member at an endpoint: the one that responded there, or the one that lists it as its client URL.
+    fn id(&self, endpoint: &Endpoint) -> Option<u64> {
+        let says = || self.members.iter().find(|member| reached_at(member).as_ref() == Some(endpoint));
+        self.ids.get(endpoint).copied().or_else(|| says().map(|member| member.id))
+    }
+
+    fn row(&self, endpoint: &Endpoint, before: Option<&Look>, now: Option<&Look>) -> Cells {
+        let nothing = || "-".to_owned();
+        let id = self.id(endpoint);
+        let member = self.members.iter().find(|member| Some(member.id) == id);
+        let name = member.map(|member| member.name.clone()).filter(|name| !name.is_empty());
+        let name = name.unwrap_or_else(|| endpoint.to_string());
+        let mut row = std::array::from_fn(|_| nothing());
+        (row[0], row[1], row[2]) = (name, endpoint.to_string(), id.map_or_else(nothing, print::hex));
+        let Some(look) = now else {
+            row[ROLE] = "silent".to_owned();
+            return row;
+        };
+        let gained = |name: &str| gained(before, look, name);
+        let rate = |name: &str| rate(before, look, name);
+        let whole = |figure: Option<f64>| figure.map_or_else(nothing, |figure| format!("{figure:.0}"));
+        let millis = |seconds: Option<f64>| seconds.map_or_else(nothing, |s| format!("{:.2} ms", s * 1e3));
+        let role = match () {
+            () if look.status.is_learner => "learns",
+            () if look.status.leader == look.id() => "leads",
+            () if look.status.leader == 0 => "alone",
+            () => "follows",
+        };
+        let sync = gained("etcd_disk_wal_fsync_duration_seconds_count").filter(|syncs| *syncs > 0.0);
+        let sync = sync.and_then(|syncs| Some(gained("etcd_disk_wal_fsync_duration_seconds_sum")? / syncs));
+        let cells = [
+            role.to_owned(),
+            look.status.raft_term.to_string(),
+            look.status.raft_index.to_string(),
+            look.status.raft_applied_index.to_string(),
+            whole(rate("grpc_server_handled_total")),
+            whole(rate("etcd_server_proposals_committed_total")),
+            millis(look.read.map(|read| read.as_secs_f64())),
+            millis(sync),
+            rate("etcd_network_peer_sent_bytes_total").map_or_else(nothing, |rate| print::size(rate as i64)),
+            whole(look.figures.get("etcd_debugging_mvcc_watcher_total").copied()),
+            print::size(look.status.db_size),
+            whole(look.figures.get("etcd_debugging_mvcc_keys_total").copied()),
+            look.figures
+                .get("process_resident_memory_bytes")
+                .map_or_else(nothing, |bytes| print::size(*bytes as i64)),
+            rate("process_cpu_seconds_total").map_or_else(nothing, |share| format!("{:.1} %", share * 100.0)),
+        ];
+        row[ROLE..].clone_from_slice(&cells);
+        row
+    }
+}
+
+/// By how much a metric has grown since the last poll; `None` if there was none, or if the metric is missing.
+fn gained(before: Option<&Look>, now: &Look, name: &str) -> Option<f64> {
+    Some((now.figures.get(name)? - before?.figures.get(name)?).max(0.0))
+}
+
+/// The same for each second.
+fn rate(before: Option<&Look>, now: &Look, name: &str) -> Option<f64> {
+    Some(gained(before, now, name)? / now.at.duration_since(before?.at).as_secs_f64())
+}
+
+/// The row of a member that was added but never started: only its peer URL is known.
+fn unstarted(member: &pb::Member) -> Cells {
+    let mut row = std::array::from_fn(|_| "-".to_owned());
+    (row[0], row[2]) = (member.peer_urls.join(","), print::hex(member.id));
+    row[ROLE] = "unstarted".to_owned();
+    row
+}
+
+/// A member's client endpoint, by its own URLs.
+fn reached_at(member: &pb::Member) -> Option<Endpoint> {
+    member.client_urls.first().and_then(|url| Endpoint::parse(url).ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A member that does not respond has a row that says so.
+    #[test]
+    fn unreachable_members_have_a_row() {
+        let endpoint = Endpoint::parse("127.0.0.1:1").unwrap();
+        let row = Cluster::default().row(&endpoint, None, None);
+        assert_eq!((row[0].as_str(), row[ROLE].as_str()), ("127.0.0.1:1", "silent"));
+    }
+}

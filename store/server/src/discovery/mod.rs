@@ -1,0 +1,45 @@
+//! Discovery: who founds a cluster is read from DNS, or from another cluster, instead of from `--initial-cluster`.
+
+mod records;
+mod registry;
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail};
+use synod_member::config::Values;
+
+/// The flags that each say who the members are.
+const WAYS: [&str; 3] = ["initial-cluster", "discovery-srv", "discovery-token"];
+
+/// Puts what was discovered into `--initial-cluster`. `suffix` is that of the default data folder.
+///
+/// # Errors
+/// One sentence: what is wrong with the flags, or why no member was found.
+pub(crate) fn fill_in(values: &mut Values, suffix: &str) -> Result<()> {
+    let given = |flag: &str| !values.get(flag).is_empty() && values.is_set(flag);
+    let ways: Vec<_> = WAYS.into_iter().filter(|flag| given(flag)).collect();
+    if given("discovery-endpoints") && !given("discovery-token") {
+        bail!("--discovery-endpoints needs --discovery-token");
+    }
+    let way = match ways[..] {
+        [] | ["initial-cluster"] => return Ok(()),
+        [way] => way,
+        _ => bail!("--{} exclude one another: each says who the members are", ways.join(" and --")),
+    };
+    let folder = match values.get("data-dir") {
+        "" => PathBuf::from(format!("{}.{suffix}", values.get("name"))),
+        given => PathBuf::from(given),
+    };
+    if synod_member::has_member(&folder) {
+        return Ok(());
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let found = match way {
+        "discovery-srv" => runtime.block_on(records::find(values)).context("--discovery-srv")?,
+        _ => runtime.block_on(registry::join(values)).context("--discovery-token")?,
+    };
+    runtime.shutdown_background();
+    tracing::info!(cluster = found, "discovered the members");
+    values.set("initial-cluster", &found)?;
+    Ok(())
+}

@@ -1,0 +1,76 @@
+//! `synod keygen`: generates the keys of a PBFT cluster.
+//!
+//! Each member gets a file with its secret key, and all get the same file of public keys. For a trial, one run creates
+//! all of them. In production each member's operator generates the key for that member only, and the public lines are
+//! collected in one file.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use synod_proxy::keys::{generate, public_text, read_public, write_secret};
+
+/// Generate the members' keys for `--protocol pbft`
+#[derive(Args)]
+pub struct Options {
+    /// Names of the members, as in --initial-cluster
+    #[arg(required = true, value_name = "NAME")]
+    names: Vec<String>,
+    /// Folder for NAME.key (the secret key of each member) and pbft.keys (all public keys)
+    #[arg(long, value_name = "FOLDER")]
+    into: PathBuf,
+}
+
+/// Runs the command.
+pub fn run(options: &Options) -> ExitCode {
+    match make(&options.names, &options.into) {
+        Ok(()) => {
+            println!(
+                "Made {} secret key(s) and {}. Give each member its own NAME.key, as --pbft-key, and all of them pbft.keys, as \
+                 --pbft-peers-keys.",
+                options.names.len(),
+                options.into.join(PUBLIC).display()
+            );
+            ExitCode::SUCCESS
+        }
+        Err(wrong) => {
+            eprintln!("synod keygen: {wrong:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// The name of the file with the public keys.
+const PUBLIC: &str = "pbft.keys";
+
+fn make(names: &[String], folder: &Path) -> Result<()> {
+    fs::create_dir_all(folder).with_context(|| format!("cannot make the folder {}", folder.display()))?;
+    let public = folder.join(PUBLIC);
+    let mut keys = if public.exists() { read_public(&public)? } else { BTreeMap::new() };
+    for name in names {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        if name.is_empty() || name.starts_with('.') || !name.chars().all(is_plain) {
+            bail!("'{name}' is no name for a file: allowed are letters, digits, '-', '_' and '.'");
+        }
+        let path = folder.join(format!("{name}.key"));
+        let (secret, key) = generate().context("there is no randomness")?;
+        write_secret(&path, &secret).with_context(|| format!("cannot write {}", path.display()))?;
+        keys.insert(name.clone(), key);
+    }
+    fs::write(&public, public_text(&keys)).with_context(|| format!("cannot write {}", public.display()))
+}
+
+/// The flags for the key files of a member; generates the keys if they do not exist.
+pub(crate) fn flags_for(name: &str, names: &[String], folder: &Path) -> Result<[(&'static str, String); 2]> {
+    if !folder.join(PUBLIC).exists() {
+        make(names, folder)?;
+    }
+    let text = |path: PathBuf| path.to_string_lossy().into_owned();
+    Ok([
+        ("pbft-key", text(folder.join(format!("{name}.key")))),
+        ("pbft-peers-keys", text(folder.join(PUBLIC))),
+    ])
+}

@@ -1,0 +1,104 @@
+//! `synod recover`: inspects the data folder of a stopped member after the loss of a majority.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result};
+use clap::Args;
+use serde_json::json;
+use synod_member::recover::{Holding, examine_with_log};
+
+use synod_ctl::print::plain;
+
+/// Inspect the data folder of a stopped member, and save its state
+///
+/// For a cluster that has lost its majority permanently. The folder is not changed. Compare the folders of all
+/// remaining members, and continue with the most complete one.
+#[derive(Args)]
+#[command(
+    after_help = "Example:\n  synod recover /var/lib/synod\n  synod recover /var/lib/synod --save last.db\n  \
+    synod snapshot restore last.db --name m1 --data-dir /var/lib/synod-new --initial-cluster m1=http://10.0.0.1:2380"
+)]
+pub struct Options {
+    /// The data directory, or its member/ directory
+    folder: PathBuf,
+    /// The directory of the log, if the member ran with --wal-dir
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+    /// Save the state as a snapshot, from which `synod snapshot restore` creates a new cluster
+    #[arg(long, value_name = "FILE")]
+    save: Option<PathBuf>,
+    /// Save only entries known to be committed
+    #[arg(long, requires = "save")]
+    decided: bool,
+    /// Print one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs the command.
+pub fn run(options: &Options) -> ExitCode {
+    crate::exit_status("recover", recover(options))
+}
+
+fn recover(options: &Options) -> Result<()> {
+    let found = examine_with_log(&options.folder, options.wal_dir.as_deref())?;
+    anyhow::ensure!(
+        found.founds_clusters || options.save.is_none(),
+        "--save: no cluster can begin with the state of a {} member; start it as it is, for it goes on alone",
+        found.protocol
+    );
+    plain(if options.json { as_json(&found) } else { in_words(options, &found) }.as_bytes());
+    if let Some(file) = &options.save {
+        let state = if options.decided { found.decided } else { found.everything };
+        let revision = state.revision;
+        state.save(file).with_context(|| format!("cannot write {}", file.display()))?;
+        if !options.json {
+            plain(format!("saved revision {revision} at {}\n", file.display()).as_bytes());
+        }
+    }
+    Ok(())
+}
+
+fn as_json(found: &Holding) -> String {
+    let state = |revision: i64, keys: u64| json!({ "revision": revision, "keys": keys });
+    let told = json!({
+        "member": format!("{:x}", found.member.0),
+        "cluster": format!("{:x}", found.cluster),
+        "protocol": found.protocol,
+        "voters": found.voters,
+        "decided": state(found.decided.revision, found.decided.keys),
+        "everything": state(found.everything.revision, found.everything.keys),
+    });
+    told.to_string() + "\n"
+}
+
+fn in_words(options: &Options, found: &Holding) -> String {
+    let folder = options.folder.display();
+    let (decided, everything) = (&found.decided, &found.everything);
+    let mut text = format!(
+        "{folder}: member {:x} of cluster {:x} ({}, {} voters)\n  surely decided   up to revision {}, {} keys\n",
+        found.member.0, found.cluster, found.protocol, found.voters, decided.revision, decided.keys
+    );
+    let more = everything.revision - decided.revision;
+    text += &match more {
+        0 => "  perhaps decided  nothing beyond that\n".to_owned(),
+        _ => format!(
+            "  perhaps decided  {more} revisions more, up to {}, {} keys\n",
+            everything.revision, everything.keys
+        ),
+    };
+    text += "  may be lost      whatever the other members decided behind that: their folders tell\n";
+    if options.save.is_none() && found.founds_clusters {
+        let force = format!(
+            "synod serve --data-dir {folder} --force-new-cluster ... (the member's other flags as before)"
+        );
+        let save = format!("synod recover {folder} --save FILE, then synod snapshot restore FILE ...");
+        text += "\nTo go on with it, when the other members are stopped for good:\n";
+        if found.protocol == "raft" {
+            text += &format!("  {force}\n");
+        }
+        text += &format!("  {save}\n");
+    }
+    text
+}
