@@ -9,9 +9,9 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Condvar, LazyLock, Mutex, PoisonError};
 
+use synod_net::priority;
 use tokio::sync::oneshot;
 
-use crate::priority;
 use crate::status::{Code, Status};
 
 /// Requests and responses larger than this are converted on a background thread.

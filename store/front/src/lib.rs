@@ -6,7 +6,6 @@
 //! | module | what |
 //! |---|---|
 //! | [`listener`] | connections: HTTP/2 or HTTP/1.1, with their limits |
-//! | [`descriptors`] | how many connections each kind of port may have |
 //! | [`tls`] | TLS for those connections |
 //! | `http2` | an HTTP/2 connection and its streams |
 //! | [`http`] | routes: gRPC, the JSON gateway, health and metrics pages |
@@ -26,7 +25,6 @@ pub mod body;
 pub mod call;
 pub mod contract;
 pub mod convert;
-pub mod descriptors;
 pub mod fuzzing;
 pub mod grpc;
 pub mod http;
@@ -35,10 +33,8 @@ pub mod listener;
 pub mod metrics;
 pub mod options;
 pub mod outcome;
-pub mod priority;
 pub mod service;
 pub mod spans;
 pub mod status;
-mod throttle;
 pub mod tls;
 pub mod values;

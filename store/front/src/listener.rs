@@ -4,8 +4,7 @@
 //! connection that never sends a request is not.
 
 use std::io;
-use std::net::SocketAddr;
-use std::path::Path;
+
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -18,18 +17,19 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use socket2::{SockRef, TcpKeepalive};
 use synod_http2::frame::PREFACE;
+use synod_net::descriptors::PortKind;
+use synod_net::{Accepted, Listener, TlsPort};
 use synod_tls::socket::Socket;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::either::Either;
 
 use crate::backend::Backend;
 use crate::call::admission::Client;
 use crate::call::stream::poll_once;
-use crate::descriptors::PortKind;
 use crate::http::{Front, Scope, route};
-use crate::tls::{self, PlainText, Stream, TlsPort};
+use crate::tls::{self, PlainText, Stream};
 
 /// The pause after a failed `accept`: usually the process is out of file descriptors, and a retry at once would spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -49,86 +49,6 @@ const UNTAKEN: Duration = Duration::from_secs(600);
 /// Bytes of one read from an HTTP/1 connection. hyper doubles its buffer whenever a read fills it, up to 400 KiB, and
 /// the memory budget for incomplete requests does not count that buffer.
 const HTTP1_READ_MAX: usize = 16_000;
-
-/// Connections that wait to be accepted (the listen backlog).
-const BACKLOG: i32 = 1024;
-
-/// Listens at an address.
-///
-/// # Errors
-/// The system's, for example if the address is in use.
-pub fn listen(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
-    let domain = socket2::Domain::for_address(address);
-    let socket = socket2::Socket::new(domain, socket2::Type::STREAM, Some(socket2::Protocol::TCP))?;
-    socket.set_reuse_address(true)?;
-    socket.set_reuse_port(reuse_port)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    TcpListener::from_std(socket.into())
-}
-
-/// Listens at a Unix socket. A file left behind by an earlier process is replaced.
-///
-/// # Errors
-/// The system's, for example if another process listens there.
-pub fn listen_unix(path: &Path) -> io::Result<UnixListener> {
-    use std::os::unix::fs::FileTypeExt;
-    let is_socket = |found: std::fs::Metadata| found.file_type().is_socket();
-    if std::fs::symlink_metadata(path).is_ok_and(is_socket) {
-        match std::os::unix::net::UnixStream::connect(path) {
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => std::fs::remove_file(path)?,
-            _ => return Err(io::ErrorKind::AddrInUse.into()),
-        }
-    }
-    UnixListener::bind(path)
-}
-
-/// A listening socket.
-#[derive(Debug)]
-pub enum Listener {
-    /// TCP.
-    Tcp(TcpListener),
-    /// A Unix socket.
-    Unix(UnixListener),
-}
-
-impl Listener {
-    /// The TCP port, also if the system has chosen it.
-    #[must_use]
-    pub fn port(&self) -> Option<u16> {
-        match self {
-            Listener::Tcp(listener) => Some(listener.local_addr().ok()?.port()),
-            Listener::Unix(_) => None,
-        }
-    }
-
-    /// The next connection, and its origin for the log.
-    ///
-    /// # Errors
-    /// The system's, for example if there is no file descriptor left.
-    pub async fn accept(&self) -> io::Result<(Accepted, String)> {
-        match self {
-            Listener::Tcp(listener) => {
-                let (stream, peer) = listener.accept().await?;
-                Ok((Accepted::Tcp(stream), peer.to_string()))
-            }
-            Listener::Unix(listener) => {
-                let (stream, _) = listener.accept().await?;
-                Ok((Accepted::Unix(stream), "unix".to_owned()))
-            }
-        }
-    }
-}
-
-/// An accepted connection.
-#[derive(Debug)]
-pub enum Accepted {
-    /// Over TCP.
-    Tcp(TcpStream),
-    /// Over a Unix socket.
-    Unix(UnixStream),
-}
 
 /// A listening socket with its TLS settings.
 #[derive(Debug)]
@@ -217,7 +137,7 @@ async fn serve_connection<B: Backend>(
         return serve_stream(front, Either::Left(socket), None, &peer, stopping).await;
     };
     let secured = tokio::select! {
-        secured = tls.secure(socket, &peer, front.limits.header_timeout, plain) => secured,
+        secured = tls::secure(&tls, socket, &peer, front.limits.header_timeout, plain) => secured,
         () = last_word(&mut stopping) => return,
     };
     if let Some(stream) = secured {
@@ -260,7 +180,7 @@ async fn serve_stream<B: Backend, S: Stream>(
         }
     };
     if let Err(error) = outcome {
-        tracing::debug!(%peer, error, "a client's connection ended badly");
+        tracing::debug!(%peer, error, "a client connection failed");
     }
 }
 

@@ -12,12 +12,13 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use synod_api::Method;
+use synod_net::descriptors::PortKind;
+use synod_net::{Histogram, Throttle};
 
 use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
 use crate::spans::{Span, Tracer};
 use crate::status::{CODES, Code, Status};
-use crate::throttle::Throttle;
 
 /// A Prometheus metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,17 +91,14 @@ impl Page {
     /// The samples of a histogram with labels, within its family.
     pub fn histogram_samples(&mut self, name: &str, labels: &[(&str, &str)], histogram: &Histogram) {
         let mut below = 0;
-        for (place, count) in histogram.buckets.iter().enumerate() {
-            below += count.load(Relaxed);
-            let bound = match place + 1 == histogram.buckets.len() {
-                true => "+Inf".to_owned(),
-                false => format!("{}", histogram.first.as_secs_f64() * (1u64 << place) as f64),
-            };
+        for (bound, count) in histogram.buckets() {
+            below += count;
+            let bound = bound.map_or_else(|| "+Inf".to_owned(), |seconds| seconds.to_string());
             let mut with_bound = labels.to_vec();
             with_bound.push(("le", &bound));
             self.sample(&format!("{name}_bucket"), &with_bound, below);
         }
-        let seconds = Duration::from_nanos(histogram.nanos.load(Relaxed)).as_secs_f64();
+        let seconds = histogram.sum().as_secs_f64();
         self.sample(&format!("{name}_sum"), labels, seconds);
         self.sample(&format!("{name}_count"), labels, below);
     }
@@ -120,42 +118,29 @@ macro_rules! unlabelled {
     };
 }
 
-/// A histogram of durations whose bucket bounds double, as etcd's do.
-#[derive(Debug)]
-pub struct Histogram {
-    first: Duration,
-    /// One for each bound, and one above the last.
-    buckets: Box<[AtomicU64]>,
-    nanos: AtomicU64,
-}
-
-impl Histogram {
-    /// `bounds` buckets, the first up to `first`, each twice as wide as the one before.
-    ///
-    /// # Panics
-    /// For no bounds or more than 63.
-    #[must_use]
-    pub fn doubling(first: Duration, bounds: usize) -> Histogram {
-        assert!((1..64).contains(&bounds), "a histogram has 1 to 63 bounds, not {bounds}");
-        let buckets = (0..=bounds).map(|_| AtomicU64::new(0)).collect();
-        Histogram { first, buckets, nanos: AtomicU64::new(0) }
-    }
-
-    /// The bounds for disk latencies: 1 ms to 8 s.
-    #[must_use]
-    pub fn of_disk() -> Histogram {
-        Histogram::doubling(Duration::from_millis(1), 14)
-    }
-
-    /// Counts a duration.
-    pub fn observe(&self, duration: Duration) {
-        let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-        let first = self.first.as_nanos() as u64;
-        // The first bound that is not below the duration.
-        let place = nanos.div_ceil(first.max(1)).max(1).next_power_of_two().trailing_zeros() as usize;
-        self.buckets[place.min(self.buckets.len() - 1)].fetch_add(1, Relaxed);
-        self.nanos.fetch_add(nanos, Relaxed);
-    }
+/// Writes the connections, their limit and the refusals for each kind of port.
+pub(crate) fn write_connections(page: &mut Page) {
+    let mut family = |name, kind, help, value: &dyn Fn(PortKind) -> u64| {
+        page.family(name, kind, help);
+        for port in PortKind::ALL {
+            page.sample(name, &[("port", port.name())], value(port));
+        }
+    };
+    family("synod_connections_open", Kind::Gauge, "Accepted connections that are open.", &|port| {
+        port.open() as u64
+    });
+    family(
+        "synod_connections_limit",
+        Kind::Gauge,
+        "Connections that the limit of open files allows.",
+        &|port| port.limit() as u64,
+    );
+    family(
+        "synod_connections_refused_total",
+        Kind::Counter,
+        "Connections closed because the limit was reached.",
+        &|port| port.refused(),
+    );
 }
 
 /// Distinct client versions in the metrics; further ones share one label.
@@ -303,7 +288,7 @@ impl Metrics {
             let done = self.handled[method as usize][Code::Ok as usize].load(Relaxed);
             page.counter(
                 name,
-                &format!("Total number of {} calls of this member's clients.", method.name()),
+                &format!("Total number of {} calls from this member's clients.", method.name()),
                 done,
             );
         }

@@ -13,7 +13,6 @@
 //! | `turn`, `pacing` | the event loop around the node, which makes all decisions (`synod-node`) |
 //! | `node` | the handle of that loop for the services, and what surrounds it |
 //! | `disk` | the threads for the log and for snapshots |
-//! | `transport` | connections to peers |
 //! | [`recover`], [`restore`] | recovery of a lost cluster's data, and a new cluster from a snapshot |
 
 pub mod config;
@@ -34,7 +33,6 @@ pub mod protocol;
 pub mod recover;
 pub mod restore;
 mod take_over;
-mod transport;
 mod turn;
 
 pub use error::MemberError;

@@ -395,7 +395,7 @@ impl<B: Backend> Service<B> {
         })
         .await
         .map_err(failed)?;
-        crate::descriptors::write_metrics(&mut page);
+        crate::metrics::write_connections(&mut page);
         self.write_metrics(&mut page);
         Ok(page.into_text())
     }

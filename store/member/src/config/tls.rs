@@ -3,11 +3,12 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use synod_net::{Certificate, PeerTls, PortTls};
 use synod_front::values::{Address, ConfigError, Scheme};
 use synod_tls::choices::Choices;
 use synod_tls::client::ClientFiles;
 use synod_tls::server::ServerFiles;
-use synod_tls::{Allowed, Rules, TlsError, made};
+use synod_tls::{Allowed, Rules};
 
 use super::ports::Ports;
 use super::values::Values;
@@ -29,54 +30,6 @@ impl Tls {
     pub(super) fn read(values: &Values, data_dir: &Path, ports: &Ports) -> Result<Tls, ConfigError> {
         let clients = clients(values, data_dir, ports)?;
         Ok(Tls { clients, peers: peers(values, data_dir, &ports.peers)? })
-    }
-}
-
-/// A port's TLS settings.
-#[derive(Clone, Debug)]
-pub struct PortTls {
-    certificate: Certificate,
-    files: ServerFiles,
-}
-
-/// Where a port's certificate comes from.
-#[derive(Clone, Debug)]
-enum Certificate {
-    Given,
-    /// Generated in this folder below the data folder.
-    Generated {
-        folder: PathBuf,
-        hosts: Vec<String>,
-        years: u32,
-    },
-}
-
-/// TLS between members.
-#[derive(Clone, Debug, Default)]
-pub struct PeerTls {
-    /// For accepted connections; `None`: plain text.
-    pub port: Option<PortTls>,
-    /// For dialled connections to `https` addresses.
-    pub dialled: ClientFiles,
-    /// The revocation lists, which apply to dialled members too.
-    pub revoked: Option<PathBuf>,
-    /// Whether the hosts in a peer's certificate are compared with its address.
-    pub checks_hosts: bool,
-    /// The local address of dialled connections.
-    pub local: Option<IpAddr>,
-}
-
-impl PortTls {
-    /// The files to open; generates the certificate of `--auto-tls` first.
-    ///
-    /// # Errors
-    /// If it cannot be written.
-    pub fn files(&self) -> Result<ServerFiles, TlsError> {
-        let mut files = self.files.clone();
-        if let Certificate::Generated { folder, hosts, years } = &self.certificate {
-            (files.certificate, files.key) = made::certificate(folder, hosts, *years)?;
-        }
-        Ok(files)
     }
 }
 
@@ -151,13 +104,13 @@ impl Names {
         let Some(flag) = demand.or(self.narrowing(values)) else { return Ok(()) };
         if !addresses.iter().any(|address| address.scheme.is_tls()) {
             return Err(ConfigError::new(format!(
-                "--{flag} needs TLS, and would restrict nothing: set --{} and --{} and listen at https://, or remove it",
+                "--{flag} needs TLS, and would restrict nothing: set --{} and --{} and listen on https://, or remove it",
                 self.certificate, self.key
             )));
         }
         if demand.is_none() && values.path(self.authorities).is_none() {
             return Err(ConfigError::new(format!(
-                "--{flag} would restrict nothing, because no certificate is demanded: set --{}, or remove it",
+                "--{flag} would restrict nothing, because no certificate is required: set --{}, or remove it",
                 self.authorities
             )));
         }
@@ -165,7 +118,7 @@ impl Names {
             self.allowed.iter().find(|flag| !values.get(flag).is_empty() && values.words(flag).is_empty())
         {
             return Err(ConfigError::new(format!(
-                "--{flag} is set, but has no name in it: list some, or remove it"
+                "--{flag} is set, but lists no name: add one, or remove the flag"
             )));
         }
         Ok(())
@@ -200,8 +153,8 @@ fn port(
             hosts.extend(["localhost".to_owned(), "127.0.0.1".to_owned()]);
             hosts.sort();
             hosts.dedup();
-            let folder = data_dir.join(flags.folder);
-            (Certificate::Generated { folder, hosts, years: years as u32 }, Default::default())
+            let directory = data_dir.join(flags.folder);
+            (Certificate::Generated { directory, hosts, years: years as u32 }, Default::default())
         }
         None => return Ok(None),
     };
@@ -240,7 +193,7 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
     };
     if !allowed.common_names.is_empty() && !allowed.hosts.is_empty() {
         return Err(ConfigError::new(
-            "--peer-cert-allowed-cn and --peer-cert-allowed-hostname exclude one another: choose one",
+            "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive: choose one",
         ));
     }
     // --peer-trusted-ca-file alone is no demand here: a member that listens in plain text needs it to dial.
@@ -293,7 +246,7 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
 fn local(values: &Values) -> Result<Option<IpAddr>, ConfigError> {
     let given = values.get("local-address");
     if !given.is_empty() {
-        let wrong = |_| ConfigError::new(format!("--local-address={given}: allowed is an IP address"));
+        let wrong = |_| ConfigError::new(format!("--local-address={given}: expected an IP address"));
         return given.parse().map(Some).map_err(wrong);
     }
     if !values.boolean("set-member-localaddr")? {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
+use synod_net::{Channel, Transport};
 use synod_core::{Index, Lsn, NodeId, Protocol, SnapshotRef, Wire};
 use synod_front::backend::Waiter;
 use synod_front::outcome::Outcome;
@@ -19,7 +20,6 @@ use super::machine::SharedMachine;
 use super::shared::Shared;
 use crate::disk::DiskThreads;
 use crate::folder::Membership;
-use crate::transport::{Channel, Transport};
 
 /// The environment of one node.
 pub(crate) struct ServerHost<P: Protocol> {

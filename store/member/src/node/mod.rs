@@ -44,7 +44,7 @@ use self::inbox::{Answer, Event, Inbox};
 use self::shared::Shared;
 
 /// Bytes of a replicated write; a larger one would exceed a peer message, and is refused.
-const PAYLOAD_BYTES_MAX: usize = crate::transport::FRAME_BYTES_MAX - (1 << 20);
+const PAYLOAD_BYTES_MAX: usize = synod_net::FRAME_BYTES_MAX - (1 << 20);
 
 /// The services' handle of the node; cheap to clone.
 #[derive(Clone)]

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use synod_net::PeerNumbers;
 use synod_front::metrics::{Kind, Page};
 use synod_front::unlabelled;
 
 use super::shared::Shared;
-use crate::transport::PeerNumbers;
 
 /// Reads one metric of a peer.
 type Read = fn(&PeerNumbers) -> u64;

@@ -1,5 +1,8 @@
 //! The node behind the peer port: queues what peers send, and writes the port's HTTP pages.
 
+use std::sync::Once;
+
+use synod_net::{Answering, Inbound};
 use bytes::Bytes;
 use synod_core::NodeId;
 use synod_front::backend::{Backend, MemberInfo};
@@ -10,7 +13,9 @@ use tokio::sync::oneshot;
 
 use super::Handle;
 use super::inbox::Event;
-use crate::transport::{Answering, Inbound};
+
+/// The page with a hash of this member's history, for the other members.
+pub(super) const HASH_PAGE: &str = "/members/hashkv";
 
 /// The node may have ended; its events are then dropped.
 impl Inbound for Handle {
@@ -26,14 +31,37 @@ impl Inbound for Handle {
         let _ = self.inbox().push(Event::Peer(from, std::mem::take(messages)));
     }
 
+    fn page(&self, path: &str, query: &str) -> Option<Answering> {
+if path.starts_with("/raft") {
+        // etcd retries many times a second.
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
+            tracing::warn!(
+                "a member of etcd is connecting to the peer port: etcd and Synod cannot be mixed in one cluster; \
+                 move the data with `synod migrate`"
+            );
+        });
+    }
+    let body = match path {
+            "/version" => self.version_json(),
+            "/members" => self.members_json(),
+            "/synod/cluster" => self.cluster_json(),
+            HASH_PAGE => {
+                let revision = query.split_once("revision=").and_then(|(_, number)| number.parse().ok());
+                return Some(Box::pin(super::corruption::page(self.clone(), revision.unwrap_or(0))));
+            }
+            _ => return None,
+        };
+        Some(Box::pin(std::future::ready(body)))
+    }
+}
+
+impl Handle {
     fn version_json(&self) -> String {
         let minor = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(minor, _)| minor);
         format!("{{\"etcdserver\":\"{ETCD_VERSION}\",\"etcdcluster\":\"{minor}.0\"}}")
     }
 
-    fn hash_json(&self, revision: i64) -> Answering {
-        Box::pin(super::corruption::page(self.clone(), revision))
-    }
 
     fn cluster_json(&self) -> String {
         let mut members = self.members();

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
+use synod_net::PeerNumbers;
 use parking_lot::{Mutex, RwLock};
 use synod_core::{Members, NodeId};
 use synod_front::backend::{Identity, MemberInfo, SharedStore, Standing};
@@ -16,7 +17,6 @@ use tokio::sync::watch;
 use super::clock::Clock;
 use super::inbox::Inbox;
 use crate::disk::DiskNumbers;
-use crate::transport::PeerNumbers;
 
 /// The state shared by the node's task and the services.
 pub(crate) struct Shared {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Counts events, and says which of them to log.
 #[derive(Debug, Default)]
-pub(crate) struct Throttle {
+pub struct Throttle {
     /// The second (since 1970) from which the next event is logged.
     next: AtomicU64,
     /// Events since the last one that was logged.
@@ -14,12 +14,14 @@ pub(crate) struct Throttle {
 impl Throttle {
     const PAUSE_SECONDS: u64 = 5;
 
-    pub(crate) const fn new() -> Throttle {
+    /// A throttle that logs the first event.
+    #[must_use]
+    pub const fn new() -> Throttle {
         Throttle { next: AtomicU64::new(0), skipped: AtomicU64::new(0) }
     }
 
     /// Counts an event. If it is to be logged: how many others were not since the last one.
-    pub(crate) fn event(&self) -> Option<u64> {
+    pub fn event(&self) -> Option<u64> {
         self.event_at(std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()))
     }
 

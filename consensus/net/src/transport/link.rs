@@ -7,10 +7,8 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
 use parking_lot::Mutex;
+use synod_core::Level;
 use synod_core::{NodeId, Rng, Wire};
-use synod_front::backend;
-use synod_front::values::Address;
-use synod_kv::level::Level;
 use synod_node::{LinkEvent, Rejection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Notify;
@@ -21,11 +19,14 @@ use super::hello::{self, ADDRESSES_MAX, Hello, PREAMBLE, WIRE_VERSION};
 use super::numbers::PeerNumbers;
 use super::secure::{self, PeerReader, PeerStream, PeerWriter};
 use super::{CONNECT_MAX, Channel, Identity, Inbound, PING_EVERY, SILENCE_MAX, STALL_MAX};
+use crate::Address;
 
 /// Bytes of queued messages to a peer; further ones are dropped, and the protocol sends again what matters.
 const TALK_BYTES_MAX: usize = 64 << 20;
 /// Bytes of queued snapshot chunks to a peer.
 const BULK_BYTES_MAX: usize = 4 << 20;
+/// Bytes of queued beats to a peer.
+const BEAT_BYTES_MAX: usize = 4 << 10;
 /// The first and the longest pause after a failed connection attempt.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
@@ -55,8 +56,7 @@ pub(super) struct Link {
 struct Queue {
     /// Complete frames without gaps.
     frames: BytesMut,
-    /// Whether messages are accepted: the link is connected, or connects on demand.
-    open: bool,
+    is_connected: bool,
     /// When the queued frames are due.
     due: Due,
     /// The connection while the link's task is not writing, so that other threads may write.
@@ -96,14 +96,12 @@ impl Link {
         addresses: Vec<Address>,
         numbers: Arc<PeerNumbers>,
     ) -> Link {
-        // A bulk link connects on demand, so it always accepts messages.
-        let queue = Queue { frames: BytesMut::new(), open: channel == Channel::Bulk, ..Queue::default() };
         let (ready, peer_is_up) = (Notify::new(), Notify::new());
         Link {
             addresses,
             to,
             channel,
-            queue: Mutex::new(queue),
+            queue: Mutex::default(),
             ready,
             peer_is_up,
             said: Mutex::default(),
@@ -129,9 +127,14 @@ impl Link {
         let max = match self.channel {
             Channel::Messages => TALK_BYTES_MAX,
             Channel::Bulk => BULK_BYTES_MAX,
+            Channel::Beats => BEAT_BYTES_MAX,
         };
         let mut queue = self.queue.lock();
-        if !queue.open || queue.frames.len() >= max {
+        if !queue.is_connected && self.channel == Channel::Beats {
+            // Only the newest beat waits for the connection.
+            queue.frames.clear();
+        }
+        if !(queue.is_connected || self.dials_on_demand()) || queue.frames.len() >= max {
             self.numbers.send_failures.fetch_add(1, Ordering::Relaxed);
             return;
         }
@@ -164,6 +167,25 @@ impl Link {
         false
     }
 
+    /// Writes a message on the caller's thread if the link is connected and not congested. Returns whether it did.
+    pub(super) fn send_if_idle(&self, message: &[u8]) -> bool {
+        let mut queue = self.queue.lock();
+        if queue.idle.is_none() {
+            return false;
+        }
+        // The link's task may have been woken for earlier frames, and be unable to run.
+        if !queue.frames.is_empty() && !queue.write_out(&self.numbers) {
+            return false;
+        }
+        frame::encode(&mut queue.frames, Kind::Data, |out| out.extend_from_slice(message));
+        if !queue.write_out(&self.numbers) {
+            queue.due = Due::Now;
+            drop(queue);
+            self.ready.notify_one();
+        }
+        true
+    }
+
     /// Wakes the link's task to write the queue.
     pub(super) fn hurry(&self) {
         let mut queue = self.queue.lock();
@@ -179,13 +201,20 @@ impl Link {
         frame::encode(&mut queue.frames, Kind::Ping, |out| out.extend_from_slice(&clock.to_le_bytes()));
     }
 
-    fn set_open(&self, open: bool) {
+    fn dials_on_demand(&self) -> bool {
+        self.channel != Channel::Messages
+    }
+
+    /// Without a connection the queue is dropped: it may begin within a frame.
+    fn set_connected(&self, is_connected: bool) {
         let mut queue = self.queue.lock();
-        queue.open = open || self.channel == Channel::Bulk;
-        queue.frames.clear();
-        queue.idle = None;
+        queue.is_connected = is_connected;
+        if !is_connected {
+            queue.frames.clear();
+            queue.idle = None;
+        }
         if self.channel == Channel::Messages {
-            self.numbers.connected.store(open, Ordering::Relaxed);
+            self.numbers.connected.store(is_connected, Ordering::Relaxed);
         }
     }
 
@@ -202,7 +231,7 @@ impl Link {
         }
     }
 
-    fn has_nothing(&self) -> bool {
+    pub(super) fn has_nothing(&self) -> bool {
         self.queue.lock().frames.is_empty()
     }
 }
@@ -213,7 +242,7 @@ pub(super) async fn run(link: Arc<Link>, identity: Identity, inbound: Arc<dyn In
     let mut backoff = BACKOFF_MIN;
     let mut last_trouble = String::new();
     for attempt in 0usize.. {
-        if link.channel == Channel::Bulk {
+        if link.dials_on_demand() {
             while link.has_nothing() {
                 link.ready.notified().await;
             }
@@ -225,12 +254,10 @@ pub(super) async fn run(link: Arc<Link>, identity: Identity, inbound: Arc<dyn In
                 backoff = BACKOFF_MIN;
                 last_trouble.clear();
                 tracing::info!(peer = %link.to, %address, channel = ?link.channel, "connected to a peer");
-                if link.channel == Channel::Messages {
-                    link.set_open(true);
-                }
+                link.set_connected(true);
                 link.report(inbound.as_ref(), LinkEvent::Up(level));
                 let ended = pump(&link, inbound.as_ref(), stream).await;
-                link.set_open(false);
+                link.set_connected(false);
                 link.report(inbound.as_ref(), LinkEvent::Down);
                 match ended {
                     Ended::Idle => continue,
@@ -240,8 +267,12 @@ pub(super) async fn run(link: Arc<Link>, identity: Identity, inbound: Arc<dyn In
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no connection within {CONNECT_MAX:?}"),
         };
-        // A repeated error is logged once: an unreachable member must not fill the disk.
-        if trouble != last_trouble {
+        if link.channel == Channel::Beats {
+            // The next attempt waits for the next beat. The link for messages already warns about this peer.
+            link.set_connected(false);
+            tracing::debug!(peer = %link.to, %address, error = %trouble, "no connection to a peer for beats");
+        } else if trouble != last_trouble {
+            // A repeated error is logged once: an unreachable member must not fill the disk.
             tracing::warn!(peer = %link.to, %address, channel = ?link.channel, error = %trouble, "no connection to a peer");
             last_trouble = trouble;
         }
@@ -264,7 +295,7 @@ async fn dial(
     let hello = Hello {
         version: WIRE_VERSION,
         protocol: Bytes::from_static(identity.protocol.as_bytes()),
-        from: backend::Identity { cluster: identity.cluster, member: identity.me },
+        from: hello::Origin { cluster: identity.cluster, member: identity.me },
         to: link.to,
         channel: link.channel,
         addresses: identity
@@ -292,7 +323,9 @@ async fn dial(
                 }
                 return Err(io::Error::other(format!("the peer refused: {}", String::from_utf8_lossy(&why))));
             }
-            Some((kind, _)) => return Err(io::Error::other(format!("{kind:?} instead of a welcome"))),
+            Some((kind, _)) => {
+                return Err(io::Error::other(format!("expected a handshake reply, got {kind:?}")));
+            }
             None => {}
         }
         if stream.read_buf(&mut answer).await? == 0 {
@@ -352,8 +385,13 @@ async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream) -> Ended {
             () = std::future::ready(()), if !buffer.is_empty() || writer.has_unsent() => written = Instant::now(),
             () = link.ready.notified() => continue,
         }
-        if let Err(error) = write(link, &writer, &buffer, &waiting).await {
-            return Ended::Lost(error);
+        // A closed connection is also noticed while a write waits for room.
+        tokio::select! {
+            biased;
+            result = write(link, &writer, &buffer, &waiting) => if let Err(error) = result {
+                return Ended::Lost(error);
+            },
+            error = &mut hearing => return Ended::Lost(error),
         }
     }
 }
@@ -373,7 +411,7 @@ async fn write(
                 bytes = &bytes[written..];
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                let stalled = |_| io::Error::other(format!("the peer took nothing for {STALL_MAX:?}"));
+                let stalled = |_| io::Error::other(format!("the peer read nothing for {STALL_MAX:?}"));
                 timeout(STALL_MAX, writer.writable()).await.map_err(stalled)??;
                 // The peer reads, and the ping may still be in the queue.
                 *ping.lock() = None;
@@ -411,7 +449,7 @@ async fn hear(
                     }
                 }
                 Ok(Some((kind, _))) => {
-                    return io::Error::other(format!("{kind:?} on a connection that only sends"));
+                    return io::Error::other(format!("unexpected {kind:?} on a send-only connection"));
                 }
                 Ok(None) => break,
                 Err(error) => return io::Error::other(error),

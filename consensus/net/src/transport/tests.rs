@@ -5,12 +5,13 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use synod_front::backend;
-use synod_front::values::Scheme;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
+use crate::Scheme;
+
+mod liveness;
 
 #[derive(Default)]
 struct Ear {
@@ -36,17 +37,9 @@ impl Inbound for Ear {
     fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>) {
         self.heard.lock().extend(messages.drain(..).map(|message| (from, message)));
     }
-    fn version_json(&self) -> String {
-        r#"{"etcdserver":"3.5.99"}"#.to_owned()
-    }
-    fn members_json(&self) -> String {
-        "[]".to_owned()
-    }
-    fn cluster_json(&self) -> String {
-        "{}".to_owned()
-    }
-    fn hash_json(&self, _: i64) -> Answering {
-        Box::pin(std::future::ready("{}".to_owned()))
+    fn page(&self, path: &str, query: &str) -> Option<Answering> {
+        let body = format!("[{query}]");
+        (path == "/echo").then(|| Box::pin(async { body }) as Answering)
     }
 }
 
@@ -57,15 +50,25 @@ async fn listener() -> (TcpListener, Address) {
 }
 
 fn start(me: u64, cluster: u64, listener: TcpListener, address: &Address) -> (Transport, Arc<Ear>) {
+    start_with(me, cluster, listener, address, PeerSecurity::default())
+}
+
+fn start_with(
+    me: u64,
+    cluster: u64,
+    listener: TcpListener,
+    address: &Address,
+    security: PeerSecurity,
+) -> (Transport, Arc<Ear>) {
     let ear = Arc::new(Ear::default());
     let identity = Identity {
         me: NodeId(me),
         cluster,
         protocol: "raft",
         addresses: vec![address.clone()],
-        security: Arc::default(),
+        security: Arc::new(security),
     };
-    let listener = PeerListener { listener: Listener::Tcp(listener), is_tls: false };
+    let listener = PeerListener { listener: Listener::Tcp(listener), is_tls: address.scheme.is_tls() };
     (Transport::start(identity, vec![listener], ear.clone()), ear)
 }
 
@@ -231,7 +234,7 @@ fn another_cluster_is_refused() {
         let hello = hello::Hello {
             version: 1,
             protocol: Bytes::from_static(b"raft"),
-            from: backend::Identity { cluster: 8, member: NodeId(2) },
+            from: hello::Origin { cluster: 8, member: NodeId(2) },
             to: NodeId(1),
             channel: Channel::Messages,
             addresses: Vec::new(),
@@ -241,7 +244,10 @@ fn another_cluster_is_refused() {
         stream.write_all(&out).await.expect("written");
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer).await.expect("answered");
-        assert!(String::from_utf8_lossy(&answer).contains("cluster ID mismatch: 8 met 7"));
+        assert!(
+            String::from_utf8_lossy(&answer)
+                .contains("cluster ID mismatch: the peer has 8, this member has 7")
+        );
         assert_eq!((ta.connected(), tb.connected(), ear_a.heard.lock().len()), (0, 0, 0));
     });
 }
@@ -251,7 +257,7 @@ fn another_cluster_is_refused() {
 fn a_former_member_is_told() {
     test(async {
         let Two { one: (ta, ear_a), other: (_tb, ear_b), .. } = two().await;
-        assert_eq!(ear_b.links.lock()[0], (NodeId(1), LinkEvent::Up(synod_kv::level::Level::CURRENT)));
+        assert_eq!(ear_b.links.lock()[0], (NodeId(1), LinkEvent::Up(synod_core::Level::CURRENT)));
         *ear_a.removed.lock() = Some(NodeId(2));
         ta.set_peers(&BTreeMap::new());
         until(|| ear_b.links.lock().contains(&(NodeId(1), LinkEvent::Removed))).await;
@@ -265,10 +271,10 @@ fn http_on_the_peer_port() {
         let (la, a) = listener().await;
         let (_transport, _ear) = start(1, 7, la, &a);
         let cases: [(&[u8], &str); 5] = [
-            (b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n", "3.5.99"),
-            (b"GET /members HTTP/1.1\r\n\r\n", "[]"),
+            (b"GET /echo?a=1 HTTP/1.1\r\nHost: x\r\n\r\n", "[a=1]"),
+            (b"GET /echo HTTP/1.1\r\n\r\n", "[]"),
             (b"GET /nowhere HTTP/1.1\r\n\r\n", "404"),
-            (b"POST /raft HTTP/1.1\r\n\r\n", "405"),
+            (b"POST /echo HTTP/1.1\r\n\r\n", "405"),
             (b"\x93nonsense that is no preamble", ""),
         ];
         for (request, expected) in cases {

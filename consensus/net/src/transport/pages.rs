@@ -1,7 +1,6 @@
-//! HTTP on the peer port: `GET /version` and `GET /members` for tools, and `GET /synod/cluster` for joining members.
+//! HTTP on the peer port: serves the JSON pages of [`Inbound::page`].
 
 use std::io;
-use std::sync::Once;
 
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -9,8 +8,6 @@ use tokio::time::timeout;
 
 use super::{CONNECT_MAX, Inbound, STALL_MAX};
 
-/// The page with a hash of this member's history, for the other members.
-pub(crate) const HASH_PAGE: &str = "/members/hashkv";
 /// Bytes of an HTTP request's head on the peer port.
 const HEAD_BYTES_MAX: usize = 8 << 10;
 
@@ -36,27 +33,11 @@ pub(super) async fn answer(
     let line = String::from_utf8_lossy(line).into_owned();
     let mut words = line.split(' ');
     let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    let path = target.split('?').next().unwrap_or_default();
-    if path.starts_with("/raft") {
-        // etcd retries many times a second.
-        static WARNED: Once = Once::new();
-        WARNED.call_once(|| {
-            tracing::warn!(
-                "a member of etcd is connecting to the peer port: etcd and Synod cannot be mixed in one cluster; \
-                 move the data with `synod migrate`"
-            );
-        });
-    }
-    let (status, body) = match (whole, method, path) {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let (status, body) = match (whole, method, inbound.page(path, query)) {
         (false, _, _) => ("431 Request Header Fields Too Large", String::new()),
-        (_, "GET" | "HEAD", "/version") => ("200 OK", inbound.version_json()),
-        (_, "GET" | "HEAD", "/synod/cluster") => ("200 OK", inbound.cluster_json()),
-        (_, "GET" | "HEAD", HASH_PAGE) => {
-            let revision = target.split_once("revision=").and_then(|(_, number)| number.parse().ok());
-            ("200 OK", inbound.hash_json(revision.unwrap_or(0)).await)
-        }
-        (_, "GET" | "HEAD", "/members") => ("200 OK", inbound.members_json()),
-        (_, "GET" | "HEAD", _) => ("404 Not Found", "404 page not found\n".to_owned()),
+        (_, "GET" | "HEAD", Some(page)) => ("200 OK", page.await),
+        (_, "GET" | "HEAD", None) => ("404 Not Found", "404 page not found\n".to_owned()),
         _ => ("405 Method Not Allowed", "Method Not Allowed\n".to_owned()),
     };
     let shown = if method == "HEAD" { "" } else { body.as_str() };

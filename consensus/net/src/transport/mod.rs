@@ -5,17 +5,18 @@
 //! iteration, the node writes each buffer with one call as far as the socket accepts it, and the link's task writes the
 //! rest; see [`link::Due`]. The transport may lose messages, and counts them: if a link is down or its buffer full, the
 //! message is dropped, because protocols retransmit and newer messages are worth more. Snapshot chunks have connections
-//! of their own, opened on demand, so that they never delay heartbeats.
+//! of their own, opened on demand, so that they never delay messages. So do liveness beats, so that nothing delays them.
 //!
 //! With plain text, the network between members must be trusted; [`secure`] has TLS.
 
 mod accept;
+mod beats;
 mod frame;
 mod hello;
-mod http;
 mod link;
 mod numbers;
-pub(crate) mod secure;
+mod pages;
+mod secure;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -23,20 +24,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use synod_core::NodeId;
-use synod_front::listener::Listener;
-use synod_front::values::Address;
 use synod_node::{Greeting, LinkEvent, Rejection};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
-pub(crate) use frame::FRAME_BYTES_MAX;
-pub(crate) use hello::Channel;
-pub(crate) use http::HASH_PAGE;
+use beats::{Beats, Repeater};
+pub use frame::FRAME_BYTES_MAX;
+pub use hello::Channel;
+
 use link::{Due, Link};
-pub(crate) use numbers::PeerNumbers;
-use secure::PeerSecurity;
+pub use numbers::PeerNumbers;
+pub use secure::{PeerSecurity, PeerStream};
+
+use crate::{Address, Listener};
 
 /// How long connecting to a peer may take.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -49,7 +51,7 @@ const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// The identity of a transport's member, checked in the handshake.
 #[derive(Clone, Debug)]
-pub(crate) struct Identity {
+pub struct Identity {
     /// The member's id.
     pub me: NodeId,
     /// The cluster's id.
@@ -63,43 +65,38 @@ pub(crate) struct Identity {
 }
 
 /// A peer port.
-pub(crate) struct PeerListener {
+pub struct PeerListener {
     /// The socket.
     pub listener: Listener,
     /// Whether connections are encrypted.
     pub is_tls: bool,
 }
 
-/// The body of a page that takes a while.
-pub(crate) type Answering = Pin<Box<dyn Future<Output = String> + Send>>;
+/// The JSON body of an HTTP page.
+pub type Answering = Pin<Box<dyn Future<Output = String> + Send>>;
 
 /// The receiver of inbound messages, and the content of the peer port's HTTP pages.
-pub(crate) trait Inbound: Send + Sync + 'static {
+pub trait Inbound: Send + Sync + 'static {
     /// Decides about a peer of this cluster that connects. One that is admitted is among the peers when it is answered.
     fn admit(&self, greeting: Greeting, answer: oneshot::Sender<Result<(), Rejection>>);
     /// The connection for messages to a peer has changed.
     fn link(&self, peer: NodeId, event: LinkEvent);
     /// Takes messages of a member, in order; leaves `messages` empty.
     fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>);
-    /// The body of `GET /version`.
-    fn version_json(&self) -> String;
-    /// The body of `GET /members`.
-    fn members_json(&self) -> String;
-    /// The body of `GET /synod/cluster`.
-    fn cluster_json(&self) -> String;
-    /// The body of `GET /members/hashkv`: a hash of the history up to a revision.
-    fn hash_json(&self, revision: i64) -> Answering;
+    /// The page at `path`, or `None` for 404; `query` is what follows the `?`. Called for every HTTP request on the
+    /// peer port, but awaited only for `GET` and `HEAD`.
+    fn page(&self, path: &str, query: &str) -> Option<Answering>;
 }
 
 /// An encoded message that can be sent from any thread.
-pub(crate) struct Prepared {
+pub struct Prepared {
     link: Arc<Link>,
     message: Bytes,
 }
 
 impl Prepared {
     /// Sends it at once, or drops and counts it.
-    pub(crate) fn send(self) {
+    pub fn send(self) {
         self.link.send(Due::WithTheTurn, |out| out.extend_from_slice(&self.message));
         self.link.dispatch();
     }
@@ -108,11 +105,18 @@ impl Prepared {
 struct Peer {
     talk: Arc<Link>,
     bulk: Arc<Link>,
+    beats: Beats,
     numbers: Arc<PeerNumbers>,
     /// The tasks of the links, which end when this is dropped.
     _tasks: JoinSet<()>,
     /// Closes the peer's own connections when this is dropped.
     is_wanted: watch::Sender<()>,
+}
+
+impl Peer {
+    fn links(&self) -> [&Arc<Link>; 3] {
+        [&self.talk, &self.bulk, &self.beats.link]
+    }
 }
 
 struct Shared {
@@ -122,29 +126,26 @@ struct Shared {
 }
 
 /// All connections of one member, which close when it is dropped.
-pub(crate) struct Transport {
+pub struct Transport {
     shared: Arc<Shared>,
     _accepting: JoinSet<()>,
+    repeater: Mutex<Option<Repeater>>,
 }
 
 impl Transport {
     /// A transport without peers. Must be called within the runtime that will run it.
     #[must_use]
-    pub(crate) fn start(
-        identity: Identity,
-        listeners: Vec<PeerListener>,
-        inbound: Arc<dyn Inbound>,
-    ) -> Transport {
+    pub fn start(identity: Identity, listeners: Vec<PeerListener>, inbound: Arc<dyn Inbound>) -> Transport {
         let shared = Arc::new(Shared { identity, inbound, peers: RwLock::default() });
         let mut accepting = JoinSet::new();
         for listener in listeners {
             accepting.spawn(accept::run(listener, shared.clone()));
         }
-        Transport { shared, _accepting: accepting }
+        Transport { shared, _accepting: accepting, repeater: Mutex::default() }
     }
 
     /// Sets the peers: links to all others end, and new ones start.
-    pub(crate) fn set_peers(&self, wanted: &BTreeMap<NodeId, Vec<Address>>) {
+    pub fn set_peers(&self, wanted: &BTreeMap<NodeId, Vec<Address>>) {
         let me = self.shared.identity.me;
         let mut peers = self.shared.peers.write();
         // A member that is about to move is still at its old addresses.
@@ -162,31 +163,56 @@ impl Transport {
             }
             let numbers = Arc::new(PeerNumbers::default());
             let link = |channel| Arc::new(Link::new(id, channel, addresses.clone(), numbers.clone()));
-            let (talk, bulk) = (link(Channel::Messages), link(Channel::Bulk));
-            if let Some(before) = before.remove(&id) {
-                talk.peer_says(before.clone());
-                bulk.peer_says(before);
-            }
+            let links = [Channel::Messages, Channel::Bulk, Channel::Beats].map(link);
             let mut tasks = JoinSet::new();
-            tasks.spawn(link::run(talk.clone(), self.shared.identity.clone(), self.shared.inbound.clone()));
-            tasks.spawn(link::run(bulk.clone(), self.shared.identity.clone(), self.shared.inbound.clone()));
-            peers.insert(id, Peer { talk, bulk, numbers, _tasks: tasks, is_wanted: watch::Sender::new(()) });
+            for link in &links {
+                if let Some(before) = before.get(&id) {
+                    link.peer_says(before.clone());
+                }
+                tasks.spawn(link::run(
+                    link.clone(),
+                    self.shared.identity.clone(),
+                    self.shared.inbound.clone(),
+                ));
+            }
+            let [talk, bulk, beats] = links;
+            let (beats, is_wanted) = (Beats::new(beats), watch::Sender::new(()));
+            peers.insert(id, Peer { talk, bulk, beats, numbers, _tasks: tasks, is_wanted });
         }
     }
 
     /// Sends the message that `write` appends, or drops and counts it.
-    pub(crate) fn send(&self, to: NodeId, channel: Channel, write: impl FnOnce(&mut BytesMut)) {
+    pub fn send(&self, to: NodeId, channel: Channel, write: impl FnOnce(&mut BytesMut)) {
         let peers = self.shared.peers.read();
         if let Some(peer) = peers.get(&to) {
             match channel {
                 Channel::Messages => peer.talk.send(Due::Now, write),
                 Channel::Bulk => peer.bulk.send(Due::Now, write),
+                Channel::Beats => peer.beats.send(write),
+            }
+        }
+    }
+
+    /// Sends a liveness beat on a connection of its own, on the caller's thread if possible. The first beat opens the
+    /// connection; until it is open, only the newest beat is kept. The peer receives it like any other message.
+    pub fn send_beat(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) {
+        self.send(to, Channel::Beats, write);
+    }
+
+    /// Starts a thread that repeats each peer's last beat whenever 1.2 `heartbeat`s pass without one, until `limit`
+    /// after that beat was given to [`Transport::send_beat`]. Peers then keep receiving beats while the runtime's thread
+    /// is blocked, but still notice one that hangs. The thread exits with the transport.
+    pub fn repeat_beats(&self, heartbeat: Duration, limit: Duration) {
+        match Repeater::start(Arc::downgrade(&self.shared), heartbeat, limit) {
+            Ok(repeater) => *self.repeater.lock() = Some(repeater),
+            Err(error) => {
+                tracing::warn!(%error, "cannot start the thread that repeats beats; a long apply may cause an election");
             }
         }
     }
 
     /// As [`Transport::send`] for a protocol message, but written by [`Transport::dispatch`].
-    pub(crate) fn send_with_the_turn(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) {
+    pub fn send_with_the_turn(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) {
         if let Some(peer) = self.shared.peers.read().get(&to) {
             peer.talk.send(Due::WithTheTurn, write);
         }
@@ -194,14 +220,14 @@ impl Transport {
 
     /// As [`Transport::send`] for a protocol message of low priority: with the next message to the same peer, or on
     /// [`Transport::hurry`].
-    pub(crate) fn send_at_leisure(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) {
+    pub fn send_at_leisure(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) {
         if let Some(peer) = self.shared.peers.read().get(&to) {
             peer.talk.send(Due::AtLeisure, write);
         }
     }
 
     /// Encodes a protocol message to be sent later, from any thread.
-    pub(crate) fn prepare(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) -> Option<Prepared> {
+    pub fn prepare(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) -> Option<Prepared> {
         let link = self.shared.peers.read().get(&to)?.talk.clone();
         let mut message = BytesMut::new();
         write(&mut message);
@@ -210,20 +236,20 @@ impl Transport {
 
     /// Writes the messages of this event loop iteration as far as the sockets accept them. Returns whether messages of
     /// low priority remain.
-    pub(crate) fn dispatch(&self) -> bool {
+    pub fn dispatch(&self) -> bool {
         let peers = self.shared.peers.read();
         // `any` would stop at the first.
         peers.values().filter(|peer| peer.talk.dispatch()).count() > 0
     }
 
     /// Has the messages of low priority written soon, after the other tasks of this thread.
-    pub(crate) fn hurry(&self) {
+    pub fn hurry(&self) {
         self.shared.peers.read().values().for_each(|peer| peer.talk.hurry());
     }
 
     /// The metrics of all peers.
     #[must_use]
-    pub(crate) fn numbers(&self) -> Vec<(NodeId, Arc<PeerNumbers>)> {
+    pub fn numbers(&self) -> Vec<(NodeId, Arc<PeerNumbers>)> {
         self.shared.peers.read().iter().map(|(id, peer)| (*id, peer.numbers.clone())).collect()
     }
 }

@@ -1,14 +1,34 @@
-//! URLs as etcd writes them (`http://host:port`, `unix://path`), lists of them, and the socket addresses to listen on.
+//! URLs (`http://host:port`, `unix://path`), and the socket addresses to listen on.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 
-use super::ConfigError;
+/// The reason why a setting's value is invalid, in one sentence.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{sentence}")]
+pub struct ConfigError {
+    sentence: String,
+}
+
+impl ConfigError {
+    /// An error with this message.
+    #[must_use]
+    pub fn new(sentence: impl Into<String>) -> ConfigError {
+        ConfigError { sentence: sentence.into() }
+    }
+
+    /// The same error, for a value that came from an environment variable.
+    #[must_use]
+    pub fn through(self, variable: &str) -> ConfigError {
+        ConfigError { sentence: format!("{variable} in the environment: {}", self.sentence) }
+    }
+}
 
 /// A URL `http://host:port` or `unix://path`.
 ///
-/// Invariant: nothing follows the port. It is 0 only for a Unix socket, and where [`FREE_PORTS`] allow it.
+/// Invariant: nothing follows the port. It is 0 only for a Unix socket, or from [`Address::parse_with_any_port`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
     /// A name, an IPv4 address, or an IPv6 address without brackets; the path of a Unix socket.
@@ -18,10 +38,6 @@ pub struct Address {
     /// The scheme. Last, because members' ids depend on the order of addresses.
     pub scheme: Scheme,
 }
-
-/// The flags with addresses for clients: port 0 leaves the choice to the system.
-const FREE_PORTS: [&str; 4] =
-    ["listen-client-urls", "advertise-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
 
 /// A URL's scheme.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -69,54 +85,59 @@ impl Address {
     /// # Errors
     /// One sentence with the fault and the expected form.
     pub fn parse(flag: &str, text: &str) -> Result<Address, ConfigError> {
-        let wrong = |why: &str| {
-            ConfigError::new(format!(
-                "--{flag}: '{text}': {why}; allowed is http://HOST:PORT with a port from 1 to 65535"
-            ))
-        };
+        Address::parse_url(text, 1).map_err(|why| invalid(&format!("--{flag}: "), text, why))
+    }
+
+    /// As [`Address::parse`], but allows port 0, which leaves the choice to the system.
+    ///
+    /// # Errors
+    /// As [`Address::parse`].
+    pub fn parse_with_any_port(flag: &str, text: &str) -> Result<Address, ConfigError> {
+        Address::parse_url(text, 0).map_err(|why| invalid(&format!("--{flag}: "), text, why))
+    }
+
+    fn parse_url(text: &str, port_min: u16) -> Result<Address, &'static str> {
         let Some((scheme, rest)) = text.split_once("://") else {
-            return Err(wrong("the scheme is missing"));
+            return Err("the scheme is missing");
         };
         let schemes = [Scheme::Http, Scheme::Https, Scheme::Unix, Scheme::Unixs];
         let Some(scheme) = schemes.into_iter().find(|known| known.name().eq_ignore_ascii_case(scheme)) else {
-            return Err(wrong("the scheme is unknown (there are http, https, unix and unixs)"));
+            return Err("unknown scheme (use http, https, unix or unixs)");
         };
         if matches!(scheme, Scheme::Unix | Scheme::Unixs) {
             return match rest {
-                "" => Err(wrong("the path of the socket is missing")),
+                "" => Err("the path of the socket is missing"),
                 path => Ok(Address { host: path.to_owned(), port: 0, scheme }),
             };
         }
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         if rest.contains(['/', '?', '#', '@']) {
-            return Err(wrong("nothing may stand around host and port"));
+            return Err("only a host and a port are allowed");
         }
         let (host, port) = match rest.strip_prefix('[') {
             Some(bracketed) => {
-                let (host, port) = bracketed.split_once(']').ok_or_else(|| wrong("the ']' is missing"))?;
-                host.parse::<Ipv6Addr>().map_err(|_| wrong("this is not an IPv6 address"))?;
-                (host, port.strip_prefix(':').ok_or_else(|| wrong("the port is missing"))?)
+                let (host, port) = bracketed.split_once(']').ok_or("the ']' is missing")?;
+                host.parse::<Ipv6Addr>().map_err(|_| "this is not an IPv6 address")?;
+                (host, port.strip_prefix(':').ok_or("the port is missing")?)
             }
             None => {
-                let (host, port) = rest.rsplit_once(':').ok_or_else(|| wrong("the port is missing"))?;
+                let (host, port) = rest.rsplit_once(':').ok_or("the port is missing")?;
                 if host.contains(':') {
-                    return Err(wrong("an IPv6 address needs brackets"));
+                    return Err("an IPv6 address needs brackets");
                 }
                 (host, port)
             }
         };
         if host.is_empty() {
-            return Err(wrong("the host is missing"));
+            return Err("the host is missing");
         }
         if host.chars().any(|c| c.is_whitespace() || c.is_control()) {
-            return Err(wrong("the host holds white space"));
+            return Err("the host contains white space");
         }
         let digits = !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
         match port.parse::<u16>() {
-            Ok(port) if digits && (port > 0 || FREE_PORTS.contains(&flag)) => {
-                Ok(Address { host: host.to_owned(), port, scheme })
-            }
-            _ => Err(wrong("the port is out of range")),
+            Ok(port) if digits && port >= port_min => Ok(Address { host: host.to_owned(), port, scheme }),
+            _ => Err("the port is out of range"),
         }
     }
 
@@ -127,7 +148,7 @@ impl Address {
     pub fn to_bind(&self, flag: &str) -> Result<SocketAddr, ConfigError> {
         if let Some(path) = self.path() {
             return Err(ConfigError::new(format!(
-                "--{flag}: a Unix socket ({}) cannot be used here: allowed is http://HOST:PORT",
+                "--{flag}: a Unix socket ({}) cannot be used here: expected http://HOST:PORT",
                 path.display()
             )));
         }
@@ -137,7 +158,7 @@ impl Address {
         match self.host.parse::<IpAddr>() {
             Ok(ip) => Ok(SocketAddr::new(ip, self.port)),
             Err(_) => Err(ConfigError::new(format!(
-                "--{flag}: '{self}': expected an IP address or localhost to listen at, not a name"
+                "--{flag}: '{self}': expected an IP address or localhost to listen on, not a name"
             ))),
         }
     }
@@ -155,7 +176,7 @@ impl Address {
         matches!(self.scheme, Scheme::Unix | Scheme::Unixs).then(|| Path::new(&self.host))
     }
 
-    /// The host that a certificate must name. A Unix socket's is `localhost`, or what precedes the colon in etcd's form
+    /// The host that a certificate must name. A Unix socket's is `localhost`, or what precedes the colon in the form
     /// `unixs://HOST:PORT`.
     #[must_use]
     pub fn certified_host(&self) -> &str {
@@ -192,37 +213,20 @@ impl Address {
     }
 }
 
-/// Parses a comma-separated list of URLs; an empty text is an empty list.
-///
-/// # Errors
-/// For the first invalid URL, and for a duplicate.
-pub fn list(flag: &str, text: &str) -> Result<Vec<Address>, ConfigError> {
-    let mut addresses = Vec::new();
-    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-        let address = Address::parse(flag, part)?;
-        if addresses.contains(&address) {
-            return Err(ConfigError::new(format!("--{flag}: '{address}' stands there twice")));
-        }
-        addresses.push(address);
-    }
-    Ok(addresses)
+fn invalid(prefix: &str, text: &str, why: &str) -> ConfigError {
+    ConfigError::new(format!(
+        "{prefix}'{text}': {why}; expected http://HOST:PORT with a port from 1 to 65535"
+    ))
 }
 
-/// Parses a non-empty list of URLs to listen on.
-///
-/// # Errors
-/// As [`list`], and for an empty list or a host that is a name.
-pub fn bind_list(flag: &str, text: &str) -> Result<Vec<Address>, ConfigError> {
-    let addresses = list(flag, text)?;
-    if addresses.is_empty() {
-        return Err(ConfigError::new(format!(
-            "--{flag}: there is no address; allowed is http://HOST:PORT,..."
-        )));
+/// Parses a URL, or `host:port` as plain TCP.
+impl FromStr for Address {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Address, ConfigError> {
+        let scheme = if text.contains("://") { "" } else { "http://" };
+        Address::parse_url(&format!("{scheme}{text}"), 1).map_err(|why| invalid("", text, why))
     }
-    for address in &addresses {
-        address.to_listen(flag)?;
-    }
-    Ok(addresses)
 }
 
 impl fmt::Display for Address {
@@ -256,7 +260,7 @@ mod tests {
         }
         for (bad, why) in [
             ("127.0.0.1:2379", "scheme is missing"),
-            ("ftp://a:1", "scheme is unknown"),
+            ("ftp://a:1", "unknown scheme"),
             ("unix://", "the path of the socket is missing"),
             ("http://a", "port is missing"),
             ("http://a:0", "out of range"),
@@ -266,7 +270,7 @@ mod tests {
             ("http://::1:2379", "brackets"),
             ("http://[::1:2379", "']' is missing"),
             ("http://[zz]:2379", "not an IPv6"),
-            ("http://a:1/path", "around host and port"),
+            ("http://a:1/path", "only a host and a port"),
         ] {
             let wrong = Address::parse("f", bad).unwrap_err().to_string();
             assert!(wrong.contains(why), "{bad}: {wrong}");
@@ -278,6 +282,13 @@ mod tests {
         assert_eq!(certified("https://a.example:80"), "a.example");
         assert_eq!(certified("unixs://m1.example:80"), "m1.example");
         assert_eq!(certified("unixs:///run/m1:80"), "localhost");
-        assert!(list("f", "http://a:1,http://a:1").unwrap_err().to_string().contains("twice"));
+    }
+
+    /// Without a flag, the scheme is optional, and errors name only the address.
+    #[test]
+    fn from_str_defaults_to_plain_tcp() {
+        assert_eq!("127.0.0.1:7000".parse::<Address>().unwrap().to_string(), "http://127.0.0.1:7000");
+        assert_eq!("https://a:1".parse::<Address>().unwrap().scheme, Scheme::Https);
+        assert!("a".parse::<Address>().unwrap_err().to_string().starts_with("'a': the port is missing"));
     }
 }

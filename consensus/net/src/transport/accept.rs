@@ -7,9 +7,6 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use synod_core::Wire;
-use synod_front::descriptors::PortKind;
-use synod_front::listener::Accepted;
-use synod_front::values::Address;
 use synod_tls::socket::Socket;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::oneshot;
@@ -18,9 +15,11 @@ use tokio::time::timeout;
 
 use super::frame::{self, FRAME_BYTES_MAX, HELLO_BYTES_MAX, Kind};
 use super::hello::{Channel, Hello, PREAMBLE, announcement};
-use super::{CONNECT_MAX, PeerListener, SILENCE_MAX, STALL_MAX, Shared, http};
+use super::{CONNECT_MAX, PeerListener, SILENCE_MAX, STALL_MAX, Shared, pages};
+use crate::descriptors::PortKind;
+use crate::{Accepted, Address};
 
-/// Connections on the peer port; further ones are closed. Members need two each.
+/// Connections on the peer port; further ones are closed. Members need three each.
 const CONNECTIONS_MAX: usize = 256;
 /// Bytes reserved for a read.
 const READ_BYTES: usize = 128 << 10;
@@ -44,7 +43,7 @@ pub(super) async fn run(port: PeerListener, shared: Arc<Shared>) {
         let shared = shared.clone();
         connections.spawn(async move {
             if let Err(error) = secure(stream, is_tls, &address, &shared).await {
-                tracing::warn!(%address, %error, "a connection on the peer port ended");
+                tracing::warn!(%address, %error, "a connection on the peer port was closed");
             }
             drop(slot);
         });
@@ -82,9 +81,9 @@ async fn serve(
 ) -> io::Result<()> {
     let mut buffer = BytesMut::new();
     let greeting = timeout(CONNECT_MAX, greet(&mut stream, &mut buffer));
-    let hello = match greeting.await.map_err(|_| io::Error::other("no greeting in time"))?? {
+    let hello = match greeting.await.map_err(|_| io::Error::other("the handshake timed out"))?? {
         Greeting::Hello(hello) => hello,
-        Greeting::Http => return http::answer(stream, buffer, shared.inbound.as_ref()).await,
+        Greeting::Http => return pages::answer(stream, buffer, shared.inbound.as_ref()).await,
         Greeting::Nothing => return Ok(()),
     };
     let identity = &shared.identity;
@@ -132,10 +131,10 @@ async fn greet(stream: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) -> 
         }
     }
     if buffer.starts_with(&[0x16, 3]) {
-        return Err(io::Error::other("a TLS handshake at a port with plain text (http://)"));
+        return Err(io::Error::other("a TLS handshake on a plain text port (http://)"));
     }
     if buffer[..PREAMBLE.len()] != PREAMBLE {
-        return Err(io::Error::other("neither a member nor HTTP"));
+        return Err(io::Error::other("neither the peer protocol nor HTTP"));
     }
     buffer.advance(PREAMBLE.len());
     loop {
@@ -143,11 +142,11 @@ async fn greet(stream: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) -> 
             Some((Kind::Hello, payload)) => {
                 return Hello::decode_all(payload).map(Greeting::Hello).map_err(io::Error::other);
             }
-            Some((kind, _)) => return Err(io::Error::other(format!("{kind:?} instead of a greeting"))),
+            Some((kind, _)) => return Err(io::Error::other(format!("expected a handshake, got {kind:?}"))),
             None => {}
         }
         if stream.read_buf(buffer).await? == 0 {
-            return Err(io::Error::other("closed during the greeting"));
+            return Err(io::Error::other("closed during the handshake"));
         }
     }
 }
@@ -165,9 +164,8 @@ async fn listen(
         let Some(peer) = peers.get(&from) else { return Ok(()) };
         if hello.channel == Channel::Messages {
             let said = hello.addresses.iter().filter_map(|url| std::str::from_utf8(url).ok());
-            let said: Vec<Address> = said.filter_map(|url| Address::parse("peer-urls", url).ok()).collect();
-            peer.bulk.peer_says(said.clone());
-            peer.talk.peer_says(said);
+            let said: Vec<Address> = said.filter_map(|url| Address::parse("peer", url).ok()).collect();
+            peer.links().into_iter().for_each(|link| link.peer_says(said.clone()));
         }
         (peer.numbers.clone(), peer.is_wanted.subscribe())
     };
@@ -183,7 +181,7 @@ async fn listen(
                         frame::encode(&mut pongs, Kind::Pong, |out| out.extend_from_slice(&clock));
                     }
                     Ok(Some((kind, _))) => {
-                        return Err(io::Error::other(format!("{kind:?} after the greeting")));
+                        return Err(io::Error::other(format!("unexpected {kind:?} after the handshake")));
                     }
                     Ok(None) => break,
                     Err(error) => return Err(io::Error::other(error)),

@@ -7,12 +7,12 @@
 //! payload of the `Welcome`.
 
 use bytes::{Bytes, BytesMut};
+use synod_core::Level;
 use synod_core::wire::{Reader, put_bytes, put_u64};
 use synod_core::{NodeId, Wire, WireError};
-use synod_front::backend::Identity;
-use synod_front::values::Address;
-use synod_kv::level::Level;
 use synod_node::Greeting;
+
+use crate::Address;
 
 /// The first bytes of every peer connection.
 pub(super) const PREAMBLE: [u8; 8] = *b"\x93SYNOD\r\n";
@@ -27,11 +27,20 @@ pub(super) const ADDRESSES_MAX: u64 = 64;
 
 /// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Channel {
+pub enum Channel {
     /// Protocol messages: small and urgent.
     Messages,
     /// Snapshot chunks: large, and separate so that they never delay messages.
     Bulk,
+    /// Liveness beats: tiny, and separate so that nothing delays them. Releases below `Level::BEATS` refuse it.
+    Beats,
+}
+
+/// The connecting member and its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Origin {
+    pub cluster: u64,
+    pub member: NodeId,
 }
 
 /// The introduction of the connecting member.
@@ -39,7 +48,7 @@ pub(crate) enum Channel {
 pub(super) struct Hello {
     pub version: u64,
     pub protocol: Bytes,
-    pub from: Identity,
+    pub from: Origin,
     pub to: NodeId,
     pub channel: Channel,
     /// The addresses of the connecting member, for a peer that cannot reach it, and to help find a wrong address.
@@ -69,8 +78,9 @@ impl Wire for Hello {
         let channel = match from.u8("channel")? {
             0 => Channel::Messages,
             1 => Channel::Bulk,
+            2 => Channel::Beats,
             other => {
-                return Err(WireError::Invalid { what: "channel", value: other.into(), allowed: "0 or 1" });
+                return Err(WireError::Invalid { what: "channel", value: other.into(), allowed: "0 to 2" });
             }
         };
         let count = from.count("addresses", ADDRESSES_MAX)?;
@@ -78,7 +88,7 @@ impl Wire for Hello {
         for _ in 0..count {
             addresses.push(from.bytes("address")?);
         }
-        Ok(Hello { version, protocol, from: Identity { cluster, member }, to, channel, addresses })
+        Ok(Hello { version, protocol, from: Origin { cluster, member }, to, channel, addresses })
     }
 }
 
@@ -106,7 +116,7 @@ impl Hello {
     /// What the node needs to admit the peer.
     pub(super) fn greeting(&self) -> Greeting {
         let texts = || self.addresses.iter().filter_map(|url| std::str::from_utf8(url).ok());
-        let addresses = texts().filter_map(|url| Address::parse("peer-urls", url).ok());
+        let addresses = texts().filter_map(|url| Address::parse("peer", url).ok());
         Greeting {
             from: self.from.member,
             addresses: addresses.map(|address| address.to_string()).collect(),
@@ -119,11 +129,14 @@ impl Hello {
         let theirs = String::from_utf8_lossy(&self.protocol);
         let from = self.from.member;
         if self.version != WIRE_VERSION {
-            Some(format!("peer wire version {} met version {WIRE_VERSION}", self.version))
+            Some(format!("peer wire version {} does not match version {WIRE_VERSION}", self.version))
         } else if self.from.cluster != cluster {
-            Some(format!("cluster ID mismatch: {:x} met {cluster:x}", self.from.cluster))
+            Some(format!(
+                "cluster ID mismatch: the peer has {:x}, this member has {cluster:x}",
+                self.from.cluster
+            ))
         } else if theirs != protocol {
-            Some(format!("protocol mismatch: {theirs:?} met {protocol:?}"))
+            Some(format!("protocol mismatch: the peer runs {theirs:?}, this member runs {protocol:?}"))
         } else if self.to != me {
             Some(format!("member {} was dialled, but this is member {me}: check the peer URLs", self.to))
         } else if from == me {
@@ -138,8 +151,8 @@ impl Hello {
 mod tests {
     use super::*;
 
-    fn from(cluster: u64, member: u64) -> Identity {
-        Identity { cluster, member: NodeId(member) }
+    fn from(cluster: u64, member: u64) -> Origin {
+        Origin { cluster, member: NodeId(member) }
     }
 
     fn hello() -> Hello {

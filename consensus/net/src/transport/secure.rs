@@ -6,8 +6,6 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
-use synod_front::tls::TlsPort;
-use synod_front::values::Address;
 use synod_tls::client::ClientSide;
 use synod_tls::pipe::Pipe;
 use synod_tls::socket::{Socket, TlsStream};
@@ -17,11 +15,16 @@ use tokio::net::{TcpSocket, TcpStream, UnixStream, tcp, unix};
 use tokio_util::either::Either;
 
 use super::CONNECT_MAX;
-use crate::config::tls::PeerTls;
+use crate::{Address, PeerTls, TlsPort};
+
+/// How long data sent to a peer may stay unacknowledged. The link then dials again, instead of waiting for TCP's
+/// retransmission back-off after a network partition.
+#[cfg(target_os = "linux")]
+const UNACKNOWLEDGED_MAX: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// The certificates for connections between members.
 #[derive(Debug, Default)]
-pub(crate) struct PeerSecurity {
+pub struct PeerSecurity {
     settings: PeerTls,
     /// For accepted connections.
     port: Option<TlsPort>,
@@ -31,7 +34,7 @@ pub(crate) struct PeerSecurity {
 
 impl PeerSecurity {
     /// For dialling only.
-    pub(crate) fn dialling(settings: &PeerTls) -> PeerSecurity {
+    pub fn dialling(settings: &PeerTls) -> PeerSecurity {
         PeerSecurity { settings: settings.clone(), ..PeerSecurity::default() }
     }
 
@@ -39,7 +42,7 @@ impl PeerSecurity {
     ///
     /// # Errors
     /// One sentence that names the file that cannot be used.
-    pub(crate) fn open(settings: &PeerTls) -> Result<PeerSecurity, TlsError> {
+    pub fn open(settings: &PeerTls) -> Result<PeerSecurity, TlsError> {
         let port =
             settings.port.as_ref().map(|port| port.files()?.open().map(|side| TlsPort::new(side, "peer")));
         let security = PeerSecurity { port: port.transpose()?, ..PeerSecurity::dialling(settings) };
@@ -62,7 +65,7 @@ impl PeerSecurity {
     }
 
     /// Connects to a member.
-    pub(crate) async fn dial(&self, address: &Address) -> io::Result<PeerStream> {
+    pub async fn dial(&self, address: &Address) -> io::Result<PeerStream> {
         let is_tls = address.scheme.is_tls();
         let socket = if let Some(path) = address.path() {
             let stream = UnixStream::connect(path).await?;
@@ -76,6 +79,8 @@ impl PeerSecurity {
                 Some(local) => connect_from(local, &address.authority()).await?,
             };
             stream.set_nodelay(true)?;
+            #[cfg(target_os = "linux")]
+            socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
             if !is_tls {
                 return Ok(Either::Left(stream));
             }
@@ -117,7 +122,7 @@ impl PeerSecurity {
 
 /// Connects from a local address.
 async fn connect_from(local: IpAddr, authority: &str) -> io::Result<TcpStream> {
-    let mut last = io::Error::other(format!("{authority} has no address of the same kind as {local}"));
+    let mut last = io::Error::other(format!("{authority} has no address in the same family as {local}"));
     for address in tokio::net::lookup_host(authority).await? {
         if address.is_ipv4() != local.is_ipv4() {
             continue;
@@ -132,7 +137,7 @@ async fn connect_from(local: IpAddr, authority: &str) -> io::Result<TcpStream> {
     Err(last)
 }
 
-/// Compares the hosts of a peer's certificate with the address that it dials from, as etcd does. A wildcard is checked
+/// Compares the hosts of a peer's certificate with the address that it dials from. A wildcard is checked
 /// by the hosts of known members that it covers.
 async fn check_hosts(
     names: &[String],
@@ -158,7 +163,7 @@ async fn check_hosts(
 }
 
 /// A connection to a member: plain over TCP, plain over a Unix socket, or TLS over either.
-pub(crate) type PeerStream = Either<TcpStream, Either<UnixStream, Box<TlsStream>>>;
+pub type PeerStream = Either<TcpStream, Either<UnixStream, Box<TlsStream>>>;
 
 /// Both directions, to be used at the same time.
 pub(super) fn split(stream: PeerStream) -> io::Result<(PeerReader, PeerWriter)> {

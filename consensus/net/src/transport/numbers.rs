@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-use synod_front::metrics::Histogram;
+use crate::Histogram;
 
 /// Metrics of one peer since the start of the transport.
 #[derive(Debug)]
-pub(crate) struct PeerNumbers {
+pub struct PeerNumbers {
     /// Bytes written to it.
     pub sent_bytes: AtomicU64,
     /// Bytes read from it.
@@ -26,7 +26,7 @@ impl Default for PeerNumbers {
             sent_bytes: AtomicU64::new(0),
             received_bytes: AtomicU64::new(0),
             send_failures: AtomicU64::new(0),
-            // etcd's bounds: 0.1 ms to 3 s.
+            // From 0.1 ms to 3 s.
             round_trips: Histogram::doubling(Duration::from_micros(100), 16),
             connected: AtomicBool::new(false),
         }

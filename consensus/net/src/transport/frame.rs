@@ -10,7 +10,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 /// Bytes of a message from a peer: the largest request fits in.
-pub(crate) const FRAME_BYTES_MAX: usize = 72 << 20;
+pub const FRAME_BYTES_MAX: usize = 72 << 20;
 
 /// Bytes of the first message on a peer's connection, which identifies it.
 pub(super) const HELLO_BYTES_MAX: usize = 16 << 10;
@@ -41,9 +41,9 @@ pub(super) enum FrameError {
     TooLong { length: usize, max: usize },
     #[error("an empty frame")]
     Empty,
-    #[error("a frame whose checksum does not match: the bytes were damaged on the way")]
+    #[error("a frame's checksum does not match: it was damaged in transit")]
     Damaged,
-    #[error("a frame of the unknown kind {0}")]
+    #[error("a frame of unknown kind {0}")]
     UnknownKind(u8),
 }
 

@@ -8,8 +8,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use rustix::process::{Resource, getrlimit};
 
-use crate::metrics::{Kind, Page};
-use crate::throttle::Throttle;
+use crate::Throttle;
 
 /// File descriptors kept for files and outgoing connections: an eighth of the process's limit, up to this many.
 const RESERVE_MAX: usize = 1024;
@@ -17,15 +16,17 @@ const RESERVE_MAX: usize = 1024;
 const RESERVE_MIN: usize = 48;
 /// Connections that a kind of port may have under any limit.
 const SHARE_MIN: usize = 8;
+/// Connections that peer ports may have under any limit: three for each peer in a cluster of five.
+const PEER_SHARE_MIN: usize = 12;
 
 /// The kinds of listening ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortKind {
-    /// `--listen-client-urls` and `--listen-client-http-urls`.
+    /// For clients.
     Client,
-    /// `--listen-metrics-urls`.
+    /// For metrics and health probes.
     Metrics,
-    /// `--listen-peer-urls`.
+    /// For other members.
     Peer,
 }
 
@@ -51,7 +52,8 @@ impl Drop for ConnectionSlot {
 }
 
 impl PortKind {
-    const ALL: [PortKind; 3] = [PortKind::Client, PortKind::Metrics, PortKind::Peer];
+    /// All kinds.
+    pub const ALL: [PortKind; 3] = [PortKind::Client, PortKind::Metrics, PortKind::Peer];
 
     /// A slot for a connection from `address` to a listener that has `open` connections and allows `open_max`. Without
     /// room, the refusal is counted and logged, and the caller closes the connection.
@@ -85,7 +87,7 @@ impl PortKind {
     fn share(self, descriptors: usize) -> usize {
         let share = match self {
             PortKind::Metrics => descriptors / 32,
-            PortKind::Peer => descriptors / 12,
+            PortKind::Peer => (descriptors / 12).max(PEER_SHARE_MIN),
             PortKind::Client => {
                 let reserve = (descriptors / 8).clamp(RESERVE_MIN, RESERVE_MAX);
                 let others = PortKind::Metrics.share(descriptors) + PortKind::Peer.share(descriptors);
@@ -99,7 +101,27 @@ impl PortKind {
         &USAGE[self as usize]
     }
 
-    fn name(self) -> &'static str {
+    /// The accepted connections that are open.
+    #[must_use]
+    pub fn open(self) -> usize {
+        self.usage().open.load(Relaxed)
+    }
+
+    /// The connections that the current limit of open files allows.
+    #[must_use]
+    pub fn limit(self) -> usize {
+        self.share(descriptor_limit())
+    }
+
+    /// The connections that were refused because of a limit.
+    #[must_use]
+    pub fn refused(self) -> u64 {
+        self.usage().refused.load(Relaxed)
+    }
+
+    /// The name in logs and metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
         match self {
             PortKind::Client => "client",
             PortKind::Metrics => "metrics",
@@ -113,31 +135,6 @@ fn descriptor_limit() -> usize {
     getrlimit(Resource::Nofile).current.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
 }
 
-/// Writes the connections, their limit and the refusals for each kind of port.
-pub(crate) fn write_metrics(page: &mut Page) {
-    let mut family = |name, kind, help, value: &dyn Fn(PortKind) -> u64| {
-        page.family(name, kind, help);
-        for port in PortKind::ALL {
-            page.sample(name, &[("port", port.name())], value(port));
-        }
-    };
-    family("synod_connections_open", Kind::Gauge, "Accepted connections that are open.", &|port| {
-        port.usage().open.load(Relaxed) as u64
-    });
-    family(
-        "synod_connections_limit",
-        Kind::Gauge,
-        "Connections that the limit of open files allows.",
-        &|port| port.share(descriptor_limit()) as u64,
-    );
-    family(
-        "synod_connections_refused_total",
-        Kind::Counter,
-        "Connections closed for lack of room.",
-        &|port| port.usage().refused.load(Relaxed),
-    );
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -145,7 +142,7 @@ mod tests {
     /// Under any usable limit the shares leave the reserve, and clients get most of a usual one.
     #[test]
     fn shares_leave_the_reserve() {
-        for descriptors in (72..5000).chain([65_536, 1 << 20, usize::MAX]) {
+        for descriptors in (76..5000).chain([65_536, 1 << 20, usize::MAX]) {
             let shared: usize = PortKind::ALL.iter().map(|port| port.share(descriptors)).sum();
             assert!(descriptors - shared >= RESERVE_MIN, "{descriptors}");
         }

@@ -1,0 +1,30 @@
+//! The network layer: connections between members, and the listeners, addresses and TLS ports below them.
+//!
+//! | item | what |
+//! |---|---|
+//! | [`Transport`] | framed, checksummed connections to all peers; [`Inbound`] receives from them |
+//! | [`PeerTls`], [`PeerSecurity`] | the TLS settings between members, and their opened certificates |
+//! | [`Address`], [`Listener`], [`TlsPort`] | URLs, listening sockets, and TLS handshakes on them |
+//! | [`descriptors`] | how many connections each kind of port may have |
+//! | [`Histogram`], [`Throttle`], [`priority`] | latency metrics, rate-limited logging, and thread priority |
+
+mod address;
+pub mod descriptors;
+mod histogram;
+mod listener;
+pub mod priority;
+mod throttle;
+mod tls_port;
+mod tls_settings;
+mod transport;
+
+pub use address::{Address, ConfigError, Place, Scheme};
+pub use histogram::Histogram;
+pub use listener::{Accepted, Listener, listen, listen_unix};
+pub use throttle::Throttle;
+pub use tls_port::TlsPort;
+pub use tls_settings::{Certificate, PeerTls, PortTls};
+pub use transport::{
+    Answering, Channel, FRAME_BYTES_MAX, Identity, Inbound, PeerListener, PeerNumbers, PeerSecurity,
+    PeerStream, Prepared, Transport,
+};

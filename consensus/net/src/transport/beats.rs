@@ -1,0 +1,81 @@
+//! Liveness beats, and the thread that repeats them while the runtime's thread is blocked.
+
+use std::convert::Infallible;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use bytes::BytesMut;
+use parking_lot::Mutex;
+
+use super::Shared;
+use super::link::{Due, Link};
+
+/// The beats to one peer.
+pub(super) struct Beats {
+    pub(super) link: Arc<Link>,
+    last: Mutex<Option<Beat>>,
+}
+
+struct Beat {
+    message: BytesMut,
+    /// When the node handed it over.
+    posted: Instant,
+    /// When it was last sent or repeated.
+    sent: Instant,
+}
+
+impl Beats {
+    pub(super) fn new(link: Arc<Link>) -> Beats {
+        Beats { link, last: Mutex::default() }
+    }
+
+    /// Sends a beat, and keeps it for repetition.
+    pub(super) fn send(&self, write: impl FnOnce(&mut BytesMut)) {
+        // Held while sending, so that an older beat is never repeated after a newer one.
+        let mut last = self.last.lock();
+        let mut message = last.take().map(|beat| beat.message).unwrap_or_default();
+        message.clear();
+        write(&mut message);
+        if !self.link.send_if_idle(&message) {
+            self.link.send(Due::Now, |out| out.extend_from_slice(&message));
+        }
+        let now = Instant::now();
+        *last = Some(Beat { message, posted: now, sent: now });
+    }
+
+    /// Sends the last beat again if the next one is overdue.
+    fn repeat(&self, overdue: Duration, limit: Duration) {
+        if let Some(beat) = &mut *self.last.lock()
+            && beat.sent.elapsed() > overdue
+            && beat.posted.elapsed() < limit
+            && self.link.send_if_idle(&beat.message)
+        {
+            beat.sent = Instant::now();
+        }
+    }
+}
+
+/// The thread that repeats beats; it exits when this is dropped.
+pub(super) struct Repeater {
+    _stop: mpsc::Sender<Infallible>,
+}
+
+impl Repeater {
+    pub(super) fn start(
+        shared: Weak<Shared>,
+        heartbeat: Duration,
+        limit: Duration,
+    ) -> std::io::Result<Repeater> {
+        let (stop, stopped) = mpsc::channel();
+        let interval = (heartbeat / 2).max(Duration::from_millis(1));
+        let overdue = heartbeat + heartbeat / 5;
+        std::thread::Builder::new().name("synod-beats".to_owned()).spawn(move || {
+            while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                let Some(shared) = shared.upgrade() else { return };
+                shared.peers.read().values().for_each(|peer| peer.beats.repeat(overdue, limit));
+            }
+        })?;
+        Ok(Repeater { _stop: stop })
+    }
+}

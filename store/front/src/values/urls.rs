@@ -1,0 +1,54 @@
+//! Comma-separated lists of URLs in flags.
+
+use synod_net::{Address, ConfigError};
+
+/// The flags with addresses for clients: port 0 leaves the choice to the system.
+const FREE_PORTS: [&str; 4] =
+    ["listen-client-urls", "advertise-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
+
+/// Parses a comma-separated list of URLs; an empty text is an empty list.
+///
+/// # Errors
+/// For the first invalid URL, and for a duplicate.
+pub fn list(flag: &str, text: &str) -> Result<Vec<Address>, ConfigError> {
+    let mut addresses = Vec::new();
+    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+        let parse = if FREE_PORTS.contains(&flag) { Address::parse_with_any_port } else { Address::parse };
+        let address = parse(flag, part)?;
+        if addresses.contains(&address) {
+            return Err(ConfigError::new(format!("--{flag}: '{address}' is listed twice")));
+        }
+        addresses.push(address);
+    }
+    Ok(addresses)
+}
+
+/// Parses a non-empty list of URLs to listen on.
+///
+/// # Errors
+/// As [`list`], and for an empty list or a host that is a name.
+pub fn bind_list(flag: &str, text: &str) -> Result<Vec<Address>, ConfigError> {
+    let addresses = list(flag, text)?;
+    if addresses.is_empty() {
+        return Err(ConfigError::new(format!(
+            "--{flag}: no address is listed; expected http://HOST:PORT,..."
+        )));
+    }
+    for address in &addresses {
+        address.to_listen(flag)?;
+    }
+    Ok(addresses)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Duplicates are refused, and only the flags for clients allow port 0.
+    #[test]
+    fn lists_are_checked() {
+        assert!(list("f", "http://a:1,http://a:1").unwrap_err().to_string().contains("twice"));
+        assert!(list("listen-peer-urls", "http://a:0").is_err());
+        assert_eq!(list("listen-client-urls", "http://a:0").unwrap()[0].port, 0);
+    }
+}
