@@ -1,11 +1,11 @@
-//! Tables of quorum and joint-consensus arithmetic: a few of our own, and etcd-io/raft's (`testdata/raft`), an independent source.
+//! Quorum and joint-consensus arithmetic: against its definition, our own tables, and the tables of etcd-io/raft.
 #![allow(clippy::disallowed_methods)] // a test may read files
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use synod_core::quorum::{self, Outcome};
-use synod_core::{Change, ChangeError, Index, Members, NodeId};
+use synod_core::{Change, ChangeError, Index, Members, NodeId, Rng};
 
 /// One case of a table: the command line, the lines of input, the lines of the answer.
 struct Case {
@@ -15,37 +15,134 @@ struct Case {
     answer: Vec<String>,
 }
 
+/// The nodes 1 to 5 that a bit mask selects.
+fn subset(mask: u64) -> BTreeSet<NodeId> {
+    (0..5).filter(|bit| mask >> bit & 1 == 1).map(|bit| NodeId(bit + 1)).collect()
+}
+
+/// The definition of a quorum: more than half of each set of voters that is not empty.
+fn is_quorum(members: &Members, agrees: impl Fn(NodeId) -> bool) -> bool {
+    [&members.voters, &members.outgoing].into_iter().all(|voters| {
+        voters.is_empty() || 2 * voters.iter().filter(|node| agrees(**node)).count() > voters.len()
+    })
+}
+
+/// Every joint configuration of five nodes, with every assignment of three indexes or votes to them.
+#[test]
+fn commit_index_and_votes_agree_with_the_definition() {
+    for masks in 0..32 * 32 {
+        let members =
+            Members { voters: subset(masks % 32), outgoing: subset(masks / 32), ..Members::default() };
+        for assignment in 0..3u64.pow(5) {
+            let digit = |node: NodeId| assignment / 3u64.pow(node.0 as u32 - 1) % 3;
+            let highest = (0..3).rev().find(|index| is_quorum(&members, |node| digit(node) >= *index));
+            let expected = highest.filter(|_| masks != 0).map(Index);
+            let found = quorum::joint_reached(&members, |node| Index(digit(node)));
+            assert_eq!(found, expected, "{members:?}, assignment {assignment}");
+
+            let vote = |node| [Some(false), None, Some(true)][digit(node) as usize];
+            let expected = if is_quorum(&members, |node| vote(node) == Some(true)) {
+                Outcome::Won
+            } else if is_quorum(&members, |node| vote(node) != Some(false)) {
+                Outcome::Pending
+            } else {
+                Outcome::Lost
+            };
+            assert_eq!(quorum::joint_vote(&members, vote), expected, "{members:?}, assignment {assignment}");
+        }
+    }
+}
+
+/// Random changes give each node the role that it was last assigned, are refused exactly when the rules say so, and
+/// never lead to a configuration with a quorum that is disjoint from one of its predecessor.
+#[test]
+fn configuration_changes_agree_with_a_model() {
+    let mut rng = Rng::new(1);
+    let mut members = Members { voters: subset(1), ..Members::default() };
+    let (mut voters, mut learners) = (subset(1), subset(0));
+    let mut accepted = [0; 3];
+    for _ in 0..10_000 {
+        let kind = rng.below(3) as usize;
+        let (mut next_voters, mut next_learners, mut changes) =
+            (voters.clone(), learners.clone(), Vec::new());
+        for _ in 0..if kind == 2 { 0 } else { rng.between(1, 3) } {
+            let node = NodeId(rng.between(1, 5));
+            next_voters.remove(&node);
+            next_learners.remove(&node);
+            let change = [Change::AddVoter, Change::AddLearner, Change::Remove][rng.below(3) as usize](node);
+            match change {
+                Change::AddVoter(_) => next_voters.insert(node),
+                Change::AddLearner(_) => next_learners.insert(node),
+                Change::Remove(_) => false,
+            };
+            changes.push(change);
+        }
+        let may_start = !members.is_joint() && !next_voters.is_empty();
+        let (outcome, allowed) = match kind {
+            0 => (members.simple(&changes), may_start && (&voters ^ &next_voters).len() <= 1),
+            1 => (members.enter_joint(&changes), may_start),
+            _ => (members.leave_joint(), members.is_joint()),
+        };
+        assert_eq!(outcome.is_ok(), allowed, "kind {kind}, {members:?}, {changes:?}: {outcome:?}");
+        let Ok(after) = outcome else { continue };
+        let outgoing = if kind == 1 { voters } else { BTreeSet::new() };
+        assert_eq!((&after.voters, &after.outgoing), (&next_voters, &outgoing));
+        // A voter of the outgoing configuration becomes a learner only when that configuration is left.
+        assert_eq!(after.learners, &next_learners - &outgoing);
+        assert_eq!(after.learners_next, &next_learners & &outgoing);
+        for side in (0..32).map(subset) {
+            let split = is_quorum(&members, |node| side.contains(&node))
+                && is_quorum(&after, |node| !side.contains(&node));
+            assert!(!split, "{members:?} and {after:?} have disjoint quorums");
+        }
+        (members, voters, learners) = (after, next_voters, next_learners);
+        accepted[kind] += 1;
+    }
+    assert!(accepted.iter().all(|count| *count > 500), "{accepted:?}");
+}
+
 /// Our own tables are right.
 #[test]
 fn own_tables() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
-    assert_eq!(run_quorum(&folder.join("quorum.txt")), 9);
-    assert_eq!(run_confchange(&folder.join("confchange.txt")), 8);
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+    assert_eq!(run_quorum(&directory.join("quorum.txt")), 9);
+    assert_eq!(run_confchange(&directory.join("confchange.txt")), 8);
 }
 
 /// Every row of etcd-raft's four quorum tables gives its answer.
 #[test]
+#[ignore = "needs public test files: just oracles DIRECTORY"]
 fn quorum_tables_of_etcd() {
-    let folder = published("quorum");
-    let cases: usize = tables(&folder).iter().map(|table| run_quorum(table)).sum();
-    assert!(cases > 120, "only {cases} cases were found in {}", folder.display());
+    let directory = published("quorum");
+    assert_eq!(tables(&directory).len(), 4, "tables in {}", directory.display());
+    let cases: usize = tables(&directory).iter().map(|table| run_quorum(table)).sum();
+    assert!(cases > 120, "only {cases} cases were found in {}", directory.display());
 }
 
 /// Every row of etcd-raft's nine tables of configuration changes gives its answer.
 #[test]
+#[ignore = "needs public test files: just oracles DIRECTORY"]
 fn confchange_tables_of_etcd() {
-    let folder = published("confchange");
-    let cases: usize = tables(&folder).iter().map(|table| run_confchange(table)).sum();
-    assert!(cases > 50, "only {cases} cases were found in {}", folder.display());
+    let directory = published("confchange");
+    assert_eq!(tables(&directory).len(), 9, "tables in {}", directory.display());
+    let cases: usize = tables(&directory).iter().map(|table| run_confchange(table)).sum();
+    assert!(cases > 50, "only {cases} cases were found in {}", directory.display());
+}
+
+/// The directory of public test files, laid out as `testdata/README.md` describes.
+fn oracles() -> PathBuf {
+    std::env::var_os("SYNOD_ORACLES").expect("SYNOD_ORACLES names the directory of public test files").into()
 }
 
 fn published(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/raft").join(name).join("testdata")
+    oracles().join("raft").join(name).join("testdata")
 }
 
-fn tables(folder: &Path) -> Vec<PathBuf> {
-    let mut tables: Vec<PathBuf> =
-        std::fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path()).collect();
+fn tables(directory: &Path) -> Vec<PathBuf> {
+    let mut tables: Vec<PathBuf> = std::fs::read_dir(directory)
+        .unwrap_or_else(|error| panic!("{}: {error}", directory.display()))
+        .map(|entry| entry.expect("an entry").path())
+        .collect();
     tables.sort();
     tables
 }

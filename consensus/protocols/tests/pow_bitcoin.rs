@@ -1,19 +1,17 @@
-//! Verifies Bitcoin's own blocks: format and rules are the same, bit for bit.
-//!
-//! `testdata/bitcoin` has 255 consecutive headers of the chain.
+//! Headers and difficulty follow Bitcoin's format and rules: on a chain mined here, and on Bitcoin's own blocks.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use synod_core::Wire;
+use synod_core::{Rng, Wire};
 use synod_protocols::pow::{
     BadBits, BadWork, HEADER_BYTES, Hash, Header, Mining, Options, U256, bits_of, check_chain, retarget,
     target_of, work_of,
 };
 
-/// The repository's histories with known verdicts.
-fn testdata() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata")
+/// The directory of public test files, laid out as `testdata/README.md` describes.
+fn oracles() -> PathBuf {
+    std::env::var_os("SYNOD_ORACLES").expect("SYNOD_ORACLES names the directory of public test files").into()
 }
 
 fn bytes(hex: &str) -> Vec<u8> {
@@ -51,41 +49,79 @@ fn headers(text: &str) -> Vec<Header> {
     std::iter::once(genesis).chain(lines.map(decode)).collect()
 }
 
-fn judge(headers: &[Header]) {
-    let (options, _) = bitcoin();
-    assert_eq!(
-        headers[0].hash().to_string(),
-        "000000000019d6689c085ae165831e934ff763ae46a2a6c172b3f1b60a8ce26f"
-    );
-    check_chain(headers, 0, &options).expect("Bitcoin's chain is valid");
-    // Any flipped bit makes it invalid.
-    let mut rng = synod_core::Rng::new(1);
+/// The chain is valid, and invalid with any one bit flipped.
+fn judge(headers: &[Header], options: &Options) {
+    check_chain(headers, 0, options).expect("the chain is valid");
+    let mut rng = Rng::new(1);
     for _ in 0..200 {
         let place = rng.between(1, headers.len() as u64 - 2) as usize;
-        let mut bent = headers.to_vec();
-        let mut raw = bent[place].to_array();
+        let mut damaged = headers.to_vec();
+        let mut raw = damaged[place].to_array();
         raw[rng.below(HEADER_BYTES as u64) as usize] ^= 1 << rng.below(8);
-        bent[place] = Header::from_array(&raw);
-        assert!(check_chain(&bent, 0, &options).is_err(), "header {place} with a bit flipped");
+        damaged[place] = Header::from_array(&raw);
+        assert!(check_chain(&damaged, 0, options).is_err(), "header {place} with a bit flipped");
     }
 }
 
-/// The first twenty blocks of Bitcoin are valid here, and none with a bit flipped.
+/// The hash covers every field, so it confirms the layout of a header.
 #[test]
-fn the_first_twenty_headers_are_valid() {
-    let headers = headers(include_str!("fixtures/bitcoin_headers.hex"));
-    assert_eq!(headers.len(), 21);
-    judge(&headers);
+fn the_genesis_block_has_bitcoins_hash() {
+    let (_, genesis) = bitcoin();
+    assert_eq!(
+        genesis.hash().to_string(),
+        "000000000019d6689c085ae165831e934ff763ae46a2a6c172b3f1b60a8ce26f"
+    );
+    assert_eq!(Header::decode_all(genesis.to_bytes()).expect("a header"), genesis);
+    assert_eq!(work_of(target_of(genesis.bits).expect("a target")), U256::of(0x1_0001_0001));
 }
 
-/// All 255 consecutive headers of the oracle are valid, and survive encoding.
+/// Bitcoin's rules with a target that one hash in 256 meets.
 #[test]
-fn all_255_headers_are_valid() {
-    let testdata = testdata();
-    let text = std::fs::read_to_string(testdata.join("bitcoin/mainnet_headers_1_256.hex")).expect("headers");
+fn a_mined_chain_is_valid() {
+    let (options, genesis) = bitcoin();
+    let bits = 0x2000_ffff;
+    let options = Options { limit_bits: bits, genesis_bits: bits, ..options };
+    let limit = target_of(bits).expect("a target");
+    let mut headers = vec![Header { bits, ..genesis }];
+    for height in 0..255 {
+        let parent = headers[height];
+        let next = Header { previous: parent.hash(), time: parent.time + 600, ..parent };
+        let mined =
+            (0..).map(|nonce| Header { nonce, ..next }).find(|header| header.check_work(limit).is_ok());
+        headers.push(mined.expect("a nonce"));
+    }
+    judge(&headers, &options);
+}
+
+/// Targets small enough for the rule to be computed in 128 bits: proportional to the duration, by a factor of at most
+/// four, never above the limit, and truncated to the leading bytes in the compact form.
+#[test]
+fn retargeting_agrees_with_integer_arithmetic() {
+    const PERIOD: u64 = 14 * 24 * 3600;
+    let mut rng = Rng::new(2);
+    for _ in 0..10_000 {
+        let (target, limit) = (rng.between(1 << 30, 1 << 60), rng.between(1 << 59, 1 << 61));
+        let (first, last) = (rng.below(2 * PERIOD), rng.below(7 * PERIOD));
+        let duration = last.saturating_sub(first).clamp(PERIOD / 4, PERIOD * 4);
+        let expected =
+            (u128::from(target) * u128::from(duration) / u128::from(PERIOD)).min(limit.into()) as u64;
+        let found = retarget(U256::of(target), first as u32, last as u32, PERIOD, U256::of(limit));
+        assert_eq!(found, U256::of(expected), "{target} from {first} to {last}");
+        // The mantissa has 23 bits, because the 24th is a sign.
+        let exponent = (0..8).find(|bytes| expected >> (8 * bytes) < 1 << 23).expect("64 bits");
+        assert_eq!(bits_of(found), (exponent + 3) << 24 | (expected >> (8 * exponent)) as u32);
+    }
+}
+
+/// Bitcoin's first 255 headers are valid, and survive encoding.
+#[test]
+#[ignore = "needs public test files: just oracles DIRECTORY"]
+fn bitcoins_headers_are_valid() {
+    let name = "bitcoin/mainnet_headers_1_256.hex";
+    let text = std::fs::read_to_string(oracles().join(name)).expect(name);
     let headers = headers(&text);
     assert_eq!(headers.len(), 256);
-    judge(&headers);
+    judge(&headers, &bitcoin().0);
     for (header, line) in headers[1..].iter().zip(text.lines()) {
         assert_eq!(header.to_bytes(), bytes(line), "bit for bit");
     }
@@ -96,23 +132,16 @@ fn all_255_headers_are_valid() {
 
 /// Every vector of Bitcoin's own test of the retarget rule gives its bits (`pow_tests.cpp`, MIT licence).
 #[test]
+#[ignore = "needs public test files: just oracles DIRECTORY"]
 fn the_retarget_vectors_hold() {
     let (options, _) = bitcoin();
     let limit = target_of(options.limit_bits).expect("a target");
     let next = |bits, first, last| {
         bits_of(retarget(target_of(bits).expect("a target"), first, last, 14 * 24 * 3600, limit))
     };
-    for (first, last, bits, expected) in [
-        (1_261_130_161, 1_262_152_739, 0x1d00_ffff, 0x1d00_d86a),
-        (1_231_006_505, 1_233_061_996, 0x1d00_ffff, 0x1d00_ffff),
-        (1_279_008_237, 1_279_297_671, 0x1c05_a3f4, 0x1c01_68fd),
-        (1_263_163_443, 1_269_211_443, 0x1c38_7f6f, 0x1d00_e1fd),
-    ] {
-        assert_eq!(next(bits, first, last), expected, "{bits:08x} from {first} to {last}");
-    }
-    let testdata = testdata();
-    // The oracle's file holds the same; a few lines of JSON need no parser.
-    let text = std::fs::read_to_string(testdata.join("bitcoin/retarget_vectors.json")).expect("vectors");
+    let name = "bitcoin/retarget_vectors.json";
+    let text = std::fs::read_to_string(oracles().join(name)).expect(name);
+    // A few lines of JSON need no parser.
     let field = |part: &str, name: &str| -> String {
         let rest = part.split_once(&format!("\"{name}\":")).expect("the field is there").1;
         rest.trim_start().trim_start_matches('"').chars().take_while(char::is_ascii_alphanumeric).collect()

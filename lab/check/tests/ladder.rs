@@ -1,16 +1,13 @@
 //! All levels on histories with known verdicts: small examples, POPL'17, and a thousand random ones.
 
-use std::path::{Path, PathBuf};
+mod common;
+
+use common::testdata;
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
 use synod_check::ladder;
 use synod_check::verdict::{Level, Report, Verdict};
-
-/// The repository's histories with known verdicts.
-fn testdata() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata")
-}
 
 fn reports(text: &str, name: &str) -> Vec<Report> {
     let histories = read_all(text.as_bytes(), name, &Options::default()).expect("a history");
@@ -33,39 +30,35 @@ fn agree(report: &Report, verdicts: &serde_json::Value) {
     }
 }
 
-fn figure(name: &str) -> Report {
-    let text = std::fs::read_to_string(testdata().join("seed").join(name)).expect("the seed's figure");
+fn example(name: &str) -> Report {
+    let text = std::fs::read_to_string(testdata().join("causal/examples").join(name)).expect("an example");
     let report = reports(&text, name).remove(0);
     let file: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     agree(&report, &file["verdicts"]);
     report
 }
 
-/// The seed's figure 1 is sequentially consistent but not linearizable.
 #[test]
-fn seed_figure_1_is_sequential_but_not_linearizable() {
-    let report = figure("fig1.json");
+fn a_stale_read_is_sequential_but_not_linearizable() {
+    let report = example("sequential.json");
     assert_eq!(report.strongest(), Some(Level::Sequential));
 }
 
-/// The seed's figure 2 is linearizable, and so has every level.
 #[test]
-fn seed_figure_2_is_linearizable() {
-    let report = figure("fig2.json");
+fn a_linearizable_history_has_every_level() {
+    let report = example("linearizable.json");
     assert!(Level::ALL.into_iter().all(|level| holds(&report, level) == Some(true)));
 }
 
-/// The seed's figure 3 is not even sequentially consistent.
 #[test]
-fn seed_figure_3_is_not_sequential() {
-    let report = figure("fig3.json");
+fn reads_that_miss_each_others_write_are_not_sequential() {
+    let report = example("not-sequential.json");
     assert_eq!(holds(&report, Level::Sequential), Some(false));
 }
 
-/// The seed's causal example is causal (CM and CC) but neither convergent nor sequential.
 #[test]
-fn seed_causal_example_is_cm_and_cc_but_not_ccv() {
-    let report = figure("fig4_causal.json");
+fn writes_seen_in_two_orders_are_cm_and_cc_but_not_ccv() {
+    let report = example("not-convergent.json");
     assert_eq!(report.maximal().first(), Some(&Level::CausalMemory));
     assert_eq!(holds(&report, Level::CausalConvergence), Some(false));
 }
@@ -73,18 +66,11 @@ fn seed_causal_example_is_cm_and_cc_but_not_ccv() {
 /// The five histories of POPL'17 get the paper's verdicts; they have no real time, so linearizable is false or unknown.
 #[test]
 fn popl17_histories_get_the_papers_verdicts() {
-    let testdata = testdata();
-    let manifest = std::fs::read_to_string(testdata.join("MANIFEST.tsv")).expect("a manifest");
-    let mut judged = 0;
-    for line in manifest.lines().filter(|line| line.starts_with("causal/popl17/")) {
-        let fields: Vec<&str> = line.split('\t').collect();
-        let text = std::fs::read_to_string(testdata.join(fields[0])).expect("a history");
-        let report = reports(&text, fields[0]).remove(0);
-        agree(&report, &serde_json::from_str(fields[2]).expect("verdicts"));
+    for (name, text, verdicts) in common::popl17_cases() {
+        let report = reports(&text, &name).remove(0);
+        agree(&report, &verdicts);
         assert_ne!(holds(&report, Level::Linearizable), Some(true));
-        judged += 1;
     }
-    assert_eq!(judged, 5);
 }
 
 /// The thousand small histories get their brute-force verdicts at every level, and no two verdicts contradict each other.

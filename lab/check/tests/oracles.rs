@@ -1,16 +1,15 @@
-//! Every history with a published verdict gets that verdict (`testdata/`, whose README names sources and licences).
+//! Histories whose linearizability is known: by construction, by brute force, or from a published verdict.
 
-use std::path::{Path, PathBuf};
+mod common;
 
+use std::path::Path;
+
+use common::{jepsen, oracles, testdata};
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
 use synod_check::history::History;
-use synod_check::linearizable;
-
-/// The repository's histories with known verdicts.
-fn testdata() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata")
-}
+use synod_check::verdict::Level;
+use synod_check::{brute, linearizable};
 
 fn load(path: &Path) -> Vec<History> {
     let file = std::fs::File::open(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -23,11 +22,31 @@ fn is_linearizable(history: &History) -> Option<bool> {
     linearizable::check(history, &Budget::default()).0.decided()
 }
 
+#[test]
+fn logs_of_an_atomic_register_are_linearizable() {
+    for seed in 0..200 {
+        assert_eq!(is_linearizable(&jepsen::generated(seed, 100, 0)), Some(true), "seed {seed}");
+    }
+}
+
+#[test]
+fn short_logs_with_stale_reads_agree_with_brute_force() {
+    let mut violated = 0;
+    for seed in 0..2000 {
+        let history = jepsen::generated(seed, 14, 60);
+        let expected = brute::holds(&history, Level::Linearizable).expect("small enough");
+        assert_eq!(is_linearizable(&history), Some(expected), "seed {seed}");
+        violated += usize::from(!expected);
+    }
+    assert!((100..1900).contains(&violated), "{violated} of 2000 are violated");
+}
+
 /// Every case of the manifest with a linearizability verdict gets it: Porcupine's logs and Knossos' registers.
 #[test]
+#[ignore = "needs public test files: just oracles DIRECTORY"]
 fn published_linearizability_verdicts() {
-    let testdata = testdata();
-    let manifest = std::fs::read_to_string(testdata.join("MANIFEST.tsv")).expect("a manifest");
+    let directory = oracles();
+    let manifest = std::fs::read_to_string(directory.join("MANIFEST.tsv")).expect("MANIFEST.tsv");
     let mut wrong = Vec::new();
     let mut judged = 0;
     for line in manifest.lines() {
@@ -37,7 +56,7 @@ fn published_linearizability_verdicts() {
         }
         judged += 1;
         let expected = Some(fields[2] == "linearizable");
-        for history in load(&testdata.join(fields[0])) {
+        for history in load(&directory.join(fields[0])) {
             let found = is_linearizable(&history);
             if found != expected {
                 wrong.push(format!("{}: expected {expected:?}, found {found:?}", fields[0]));
@@ -61,27 +80,4 @@ fn small_histories_linearizable_class() {
         let expected = said["verdicts"]["linearizable"].as_bool();
         assert_eq!(is_linearizable(history), expected, "{}: {line}", history.name);
     }
-}
-
-fn figure(name: &str) -> Option<bool> {
-    let path = testdata().join("seed").join(name);
-    is_linearizable(&load(&path)[0])
-}
-
-/// The seed's figure 1 is not linearizable.
-#[test]
-fn seed_figure_1_is_not_linearizable() {
-    assert_eq!(figure("fig1.json"), Some(false));
-}
-
-/// The seed's figure 2 is linearizable.
-#[test]
-fn seed_figure_2_is_linearizable() {
-    assert_eq!(figure("fig2.json"), Some(true));
-}
-
-/// The seed's figure 3 is not linearizable (it is not even sequential).
-#[test]
-fn seed_figure_3_is_not_linearizable() {
-    assert_eq!(figure("fig3.json"), Some(false));
 }

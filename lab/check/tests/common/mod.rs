@@ -1,6 +1,8 @@
-//! Shared helpers: the folder of known histories, and reading those in JSON.
+//! Shared helpers: histories with known verdicts.
 
 #![allow(dead_code, reason = "each test uses its share")]
+
+pub(crate) mod jepsen;
 
 use std::path::PathBuf;
 
@@ -11,6 +13,23 @@ use synod_check::history::*;
 /// The repository's histories with known verdicts.
 pub(crate) fn testdata() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../testdata")
+}
+
+/// The directory of public test files, laid out as `testdata/README.md` describes.
+pub(crate) fn oracles() -> PathBuf {
+    std::env::var_os("SYNOD_ORACLES").expect("SYNOD_ORACLES names the directory of public test files").into()
+}
+
+/// The five histories of POPL'17: name, text, and the paper's verdicts.
+pub(crate) fn popl17_cases() -> Vec<(String, String, Json)> {
+    let read = |name: &str| std::fs::read_to_string(testdata().join("causal/popl17").join(name)).expect(name);
+    let case = |line: &str| {
+        let (name, verdicts) = line.split_once('\t').expect("two columns");
+        (name.to_owned(), read(name), serde_json::from_str(verdicts).expect("verdicts"))
+    };
+    let cases: Vec<_> = read("verdicts.tsv").lines().map(case).collect();
+    assert_eq!(cases.len(), 5);
+    cases
 }
 
 fn datum(json: &Json) -> Datum {
@@ -32,7 +51,7 @@ fn push(
     builder.push(Operation { process, key, call, outcome, invoked, completed, id, line: 0 });
 }
 
-/// A history in the JSON of the seed's figures and of the small histories.
+/// A history in the JSON of `testdata/causal`.
 pub(crate) fn history(json: &Json) -> History {
     let mut builder = Builder::new("oracle", "json", ModelKind::Register);
     builder.history_mut().initial = Value::NIL;

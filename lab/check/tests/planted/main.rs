@@ -3,6 +3,8 @@
 //!
 //! `just explanations` runs 10,000 histories; `SYNOD_PLANTED` sets their number.
 
+#[path = "../common/mod.rs"]
+mod common;
 mod corrupted;
 mod large;
 mod own_models;

@@ -4,6 +4,7 @@ use synod_check::formats::{Options, read_all};
 use synod_check::history::History;
 use synod_check::verdict::Level;
 
+use crate::common::jepsen;
 use crate::explanations;
 use crate::verifier::{Explanation, verify};
 
@@ -118,18 +119,23 @@ fn a_read_of_a_later_transaction_is_no_stale_read() {
     says(&operations, Level::Linearizable, sentence);
 }
 
-/// Jepsen's runs of etcd repeat five values and have many timeouts.
+/// These logs repeat five values and have many timeouts.
 #[test]
-fn explanations_of_real_runs_are_verified() {
-    let directory = format!("{}/../../testdata/porcupine/test_data/jepsen", env!("CARGO_MANIFEST_DIR"));
+fn explanations_of_generated_logs_are_verified() {
+    assert_verified(jepsen::with_stale_reads());
+}
+
+#[test]
+#[ignore = "needs public test files: just oracles DIRECTORY"]
+fn explanations_of_public_logs_are_verified() {
+    assert_verified(jepsen::public());
+}
+
+fn assert_verified(logs: impl Iterator<Item = History>) {
     let mut verified = 0;
-    for entry in std::fs::read_dir(directory).expect("the logs") {
-        let path = entry.expect("a log").path();
-        let bytes = std::fs::read(&path).expect("a log");
-        let Ok(mut histories) = read_all(&bytes[..], "log", &Options::default()) else { continue };
-        let history = histories.remove(0);
+    for history in logs {
         for explanation in explanations(&history) {
-            assert_eq!(verify(&history, &explanation).err(), None, "{}: {explanation:?}", path.display());
+            assert_eq!(verify(&history, &explanation).err(), None, "{}: {explanation:?}", history.name);
             verified += 1;
         }
     }

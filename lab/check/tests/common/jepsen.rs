@@ -1,0 +1,103 @@
+//! Jepsen text logs of one register with few values and many timeouts: generated ones, and the public ones.
+
+use synod_check::formats::{Options, read_all};
+use synod_check::generate::Random;
+use synod_check::history::History;
+
+const CLIENTS: usize = 5;
+const VALUES: usize = 5;
+
+#[derive(Clone, Copy)]
+enum Call {
+    Read,
+    Write(usize),
+    Cas(usize, usize),
+}
+
+impl Call {
+    /// The function and its argument, as the log has them.
+    fn text(self) -> (&'static str, String) {
+        match self {
+            Call::Read => ("read", "nil".to_owned()),
+            Call::Write(value) => ("write", value.to_string()),
+            Call::Cas(expected, new) => ("cas", format!("[{expected} {new}]")),
+        }
+    }
+}
+
+enum Client {
+    Idle,
+    Invoked(Call),
+    /// The call has taken effect, with this outcome and value.
+    Applied(Call, &'static str, String),
+}
+
+/// A log of `operations` calls, in which `stale_percent` of the reads return an earlier value. With 0 it is linearizable,
+/// because each call takes effect at one instant between its invocation and its completion.
+pub(crate) fn generated(seed: u64, operations: usize, stale_percent: usize) -> History {
+    let mut random = Random::new(seed);
+    let mut clients: Vec<(usize, Client)> = (0..CLIENTS).map(|process| (process, Client::Idle)).collect();
+    let mut versions: Vec<Option<usize>> = vec![None];
+    let (mut log, mut invoked, mut completed) = (String::new(), 0, 0);
+    while completed < operations {
+        let (process, client) = &mut clients[random.below(CLIENTS)];
+        let mut line = |kind: &str, call: Call, value: &str| {
+            log += &format!("INFO  jepsen.util - {process}\t:{kind}\t:{}\t{value}\n", call.text().0);
+        };
+        *client = match *client {
+            Client::Idle if invoked == operations => Client::Idle,
+            Client::Idle => {
+                let (a, b) = (random.below(VALUES), random.below(VALUES));
+                let call = [Call::Read, Call::Write(a), Call::Cas(a, b)][random.below(3)];
+                line("invoke", call, &call.text().1);
+                invoked += 1;
+                Client::Invoked(call)
+            }
+            // A timeout, before or after the effect. Jepsen then continues with a new process.
+            Client::Invoked(call) | Client::Applied(call, ..) if random.percent(4) => {
+                line("info", call, ":timed-out");
+                *process += CLIENTS;
+                completed += 1;
+                Client::Idle
+            }
+            Client::Invoked(call @ Call::Read) => {
+                let at = if random.percent(stale_percent) {
+                    random.below(versions.len())
+                } else {
+                    versions.len() - 1
+                };
+                Client::Applied(call, "ok", versions[at].map_or("nil".to_owned(), |value| value.to_string()))
+            }
+            Client::Invoked(call @ Call::Cas(expected, _)) if versions.last() != Some(&Some(expected)) => {
+                Client::Applied(call, "fail", call.text().1)
+            }
+            Client::Invoked(call @ (Call::Write(new) | Call::Cas(_, new))) => {
+                versions.push(Some(new));
+                Client::Applied(call, "ok", call.text().1)
+            }
+            Client::Applied(call, outcome, ref value) => {
+                line(outcome, call, value);
+                completed += 1;
+                Client::Idle
+            }
+        };
+    }
+    parse(log.as_bytes(), &format!("generated log {seed}"))
+}
+
+/// Logs with stale reads; most are not linearizable.
+pub(crate) fn with_stale_reads() -> impl Iterator<Item = History> {
+    (0..60).map(|seed| generated(seed, 80, 40))
+}
+
+/// Porcupine's logs of etcd.
+pub(crate) fn public() -> impl Iterator<Item = History> {
+    (0..=102).step_by(2).map(|number| {
+        let name = format!("porcupine/test_data/jepsen/etcd_{number:03}.log");
+        parse(&std::fs::read(super::oracles().join(&name)).expect(&name), &name)
+    })
+}
+
+fn parse(log: &[u8], name: &str) -> History {
+    read_all(log, name, &Options::default()).unwrap_or_else(|error| panic!("{name}: {error}")).remove(0)
+}
