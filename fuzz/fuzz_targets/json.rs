@@ -1,4 +1,4 @@
 //! Fuzz target: bodies of the JSON gateway.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| synod_front::fuzzing::json(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| synod_fuzz::front::json(bytes));

@@ -32,6 +32,9 @@ mod workloads;
 
 use std::process::ExitCode;
 
+#[doc(hidden)]
+pub use nodes::fuzzing;
+
 use campaign::Subject;
 
 /// Test a distributed program, in any language, under faults

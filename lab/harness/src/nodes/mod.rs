@@ -6,6 +6,7 @@
 
 mod args;
 mod clients;
+pub mod fuzzing;
 mod history;
 pub(crate) mod message;
 mod nemesis;
@@ -74,7 +75,7 @@ impl Program {
         // Web pages turn `--` into a dash. Maelstrom passes such a word on as well, silently.
         if let Some(word) = arguments.iter().find(|word| word.starts_with(['–', '—'])) {
             eprintln!(
-                "synod test: warning: `{word}` starts with a dash instead of two hyphens, so it is no flag; it is passed to the program"
+                "synod test: warning: `{word}` starts with a dash instead of two hyphens, so it is not a flag; it is passed to the program"
             );
         }
         // A node runs in its own directory, where a relative name such as that of a script would not be found.

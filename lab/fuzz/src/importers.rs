@@ -9,6 +9,8 @@ use synod_check::budget::Budget;
 use synod_check::formats::{self, Format, Reader};
 use synod_check::json;
 
+use crate::Entry;
+
 /// Judging grows with the length of a history; the importers are what is tried here.
 const OPERATIONS_JUDGED_MAX: usize = 200;
 
@@ -18,10 +20,7 @@ const STEPS_MAX: u64 = 2_000;
 /// Bytes for remembered search states.
 const MEMORY_MAX: usize = 4 << 20;
 
-/// Takes any bytes; panics only when something is wrong with Synod.
-pub type Entry = fn(&[u8]);
-
-/// Every corpus folder with its entry point.
+/// Every corpus directory with its entry point.
 pub const TARGETS: [(&str, Entry); 8] = [
     ("detect", detect),
     ("import_edn", edn),
@@ -68,7 +67,7 @@ fn read(bytes: &[u8], format: Option<Format>) {
             }
         }
         Err(error) => {
-            // What is missing at the end of an input may be told as missing on the line behind it.
+            // What is missing at the end of an input may be reported on the next line.
             // Old files end their lines with a return.
             let lines = bytes.iter().filter(|byte| matches!(byte, b'\n' | b'\r')).count() as u32 + 2;
             let is_gzip = bytes.starts_with(&[0x1f, 0x8b]);

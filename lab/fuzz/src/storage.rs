@@ -1,14 +1,14 @@
-//! Data folders: whatever lies in a log's or a snapshot's place, a member starts with it or says why not.
+//! Data directories: whatever a log or snapshot file contains, a member starts with it or reports why it cannot.
 //!
-//! A folder that was opened can be used: a record that is appended to it is there when it is opened again.
-//! Sums are no protection here: libFuzzer sees what a sum is compared with, and puts it right.
+//! A directory that opens is usable: a record appended to it is present after the next open. Checksums do not stop
+//! libFuzzer, which sees the value that a checksum is compared with.
 
 use std::sync::Arc;
 
 use synod_core::{Index, NodeId};
 use synod_wal::{Identity, Log, LogOptions, MemoryDisk, OnDamage};
 
-/// Whose folder it is; the seeds are made for it.
+/// The owner of the directory, as in the seeds.
 pub const IDENTITY: Identity = Identity { cluster: 0xc1, node: NodeId(1) };
 
 /// The file that [`log`] puts its bytes into.
@@ -25,11 +25,11 @@ pub const OPTIONS: LogOptions = LogOptions {
     synced_before: 0,
 };
 
-/// A folder with a checkpoint upon a snapshot, and records after it.
+/// A directory with a checkpoint upon a snapshot, and records after it.
 #[must_use]
-pub fn healthy_folder() -> MemoryDisk {
+pub fn healthy_directory() -> MemoryDisk {
     let disk = MemoryDisk::new();
-    let (mut log, _) = Log::open(Arc::new(disk.clone()), IDENTITY, OPTIONS).expect("an empty folder");
+    let (mut log, _) = Log::open(Arc::new(disk.clone()), IDENTITY, OPTIONS).expect("an empty directory");
     log.append_bytes(b"before the checkpoint").expect("a short record");
     log.sync().expect("nothing fails in memory");
     let mut writer = log.snapshots().create(Index(3)).expect("room in memory");
@@ -50,9 +50,9 @@ pub fn log(bytes: &[u8]) {
     open(&disk);
 }
 
-/// The bytes are changes to a healthy folder: each four are a file, a place (two bytes) and what to put there.
+/// The bytes are changes to a healthy directory: each four are a file, a place (two bytes) and what to put there.
 pub fn log_edits(bytes: &[u8]) {
-    let disk = healthy_folder();
+    let disk = healthy_directory();
     let names = disk.names();
     for edit in bytes.chunks_exact(4) {
         let name = &names[usize::from(edit[0]) % names.len()];
@@ -68,7 +68,7 @@ pub fn log_edits(bytes: &[u8]) {
 
 /// The bytes are the snapshot on which a healthy log rests.
 pub fn snapshot(bytes: &[u8]) {
-    let disk = healthy_folder();
+    let disk = healthy_directory();
     disk.edit(SNAPSHOT, |content| *content = bytes.to_vec());
     open(&disk);
 }

@@ -1,7 +1,4 @@
 //! HTTP/2's header blocks, as any client may send them.
-//!
-//! It knows `synod-http2` alone, so that that crate's ordinary tests include the same file and run the corpus where there is no
-//! libFuzzer.
 
 use synod_http2::hpack::Decoder;
 

@@ -1,4 +1,4 @@
-//! Writes the binary part of the corpus anew: `cargo run --example seeds`, in this folder.
+//! Regenerates the binary part of the corpus: `cargo run -p synod-fuzz --example seeds`.
 
 use std::fs;
 use std::io;
@@ -13,7 +13,7 @@ use synod_protocols::raft::{Message, Record, Term};
 use synod_replica::{Chunk, Packet};
 
 fn main() -> io::Result<()> {
-    let disk = storage::healthy_folder();
+    let disk = storage::healthy_directory();
     seed("snapshot", "short", &disk.contents(storage::SNAPSHOT).expect("the snapshot"))?;
     // The first segment of a log that has not come to a checkpoint yet: the one name that `log` uses.
     let disk = synod_wal::MemoryDisk::new();
@@ -65,7 +65,7 @@ fn main() -> io::Result<()> {
 }
 
 fn seed(target: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target);
-    fs::create_dir_all(&folder)?;
-    fs::write(folder.join(name), bytes)
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus").join(target);
+    fs::create_dir_all(&directory)?;
+    fs::write(directory.join(name), bytes)
 }

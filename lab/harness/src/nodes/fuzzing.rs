@@ -1,11 +1,8 @@
-//! Lines that a node of `synod test` prints.
-
-// The module is private to its crate, and needs only serde.
-#[allow(dead_code)]
-#[path = "../../lab/harness/src/nodes/message.rs"]
-mod message;
+//! The fuzz entry point for the lines that a node of `synod test` prints.
 
 use serde::de::IgnoredAny;
+
+use super::message;
 
 /// Only JSON is accepted, and the body is one value.
 pub fn line(bytes: &[u8]) {
