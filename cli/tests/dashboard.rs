@@ -1,7 +1,7 @@
 //! The page of the living cluster, in a real browser.
 
 use browser::Browser;
-use common::{Cluster, is_installed};
+use common::{Cluster, installed_or_skip};
 
 #[path = "common/browser.rs"]
 mod browser;
@@ -10,8 +10,7 @@ mod common;
 /// The page finds all members through one of them, and says when one is lost.
 #[test]
 fn the_dashboard_shows_all_members() {
-    if !is_installed("chromium", "--version") {
-        eprintln!("skipped: there is no chromium");
+    if !installed_or_skip("chromium", "--version") {
         return;
     }
     let mut cluster = Cluster::start(3, &[]);

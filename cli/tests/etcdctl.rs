@@ -88,8 +88,7 @@ impl Drop for Watch {
 /// snapshots and leadership transfer.
 #[test]
 fn etcdctl_works() {
-    if !common::is_installed("etcdctl", "--help") {
-        eprintln!("skipped: etcdctl is not installed (Debian: etcd-client)");
+    if !common::installed_or_skip("etcdctl", "--help") {
         return;
     }
     let cluster = Cluster::start(3, &["--log-level=warn"]);

@@ -60,7 +60,7 @@ fn help_helps() {
 fn wrong_arguments_are_explained() {
     let nobody = free_ports(1)[0];
     let endpoint = format!("--endpoints=127.0.0.1:{nobody}");
-    let silent = format!("is a member running at 127.0.0.1:{nobody}? (--endpoints says where)");
+    let silent = format!("is a member running at 127.0.0.1:{nobody}? (see --endpoints)");
     let (endpoint, silent) = (endpoint.as_str(), silent.as_str());
     let table: &[(&[&str], &str)] = &[
         (&["put", "a", "b", endpoint], silent),

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
 use browser::Browser;
-use common::{SYNOD, is_installed};
+use common::{SYNOD, installed_or_skip};
 use serde_json::json;
 
 #[path = "common/browser.rs"]
@@ -77,8 +77,7 @@ fn replayed(protocol: &str, script: &str) -> String {
 
 /// A playground, and a window of this size; `None` where there is no browser.
 fn visit(width: u32, height: u32) -> Option<(Playground, Browser)> {
-    if !is_installed("chromium", "--version") {
-        eprintln!("skipped: there is no chromium");
+    if !installed_or_skip("chromium", "--version") {
         return None;
     }
     Some((Playground::start(), Browser::start(width, height)))
@@ -154,8 +153,7 @@ fn a_visitor_plays_with_raft() {
 /// to the end and backwards, and left for a game.
 #[test]
 fn a_failed_run_opens_before_its_violation() {
-    if !is_installed("chromium", "--version") {
-        eprintln!("skipped: there is no chromium");
+    if !installed_or_skip("chromium", "--version") {
         return;
     }
     let run = "--protocol pbft --nodes 4 --liars 2 --seed 48 --faults none --seconds 1";
@@ -180,7 +178,11 @@ fn a_failed_run_opens_before_its_violation() {
     browser.click("#step", "");
     browser.until("queue.then(() => game.at === game.lines.length)");
     let evidence = browser.eval("$('evidence').textContent");
-    assert!(evidence.as_str().is_some_and(|text| text.contains("n2 applied 1#31")), "{evidence}");
+    let reported = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        evidence.as_str().is_some_and(|text| !text.is_empty() && reported.contains(text)),
+        "{evidence}\n{reported}"
+    );
     assert_eq!(browser.eval("$('step').disabled && $('run').disabled"), json!(true));
     for _ in 0..2 {
         browser.click("#back", "");

@@ -14,7 +14,7 @@ use synod_sim::sweep;
 use synod_sim::trace::{Filter, Happening, Recorder, What};
 
 use browser::Browser;
-use common::{SYNOD, ended, is_installed};
+use common::{SYNOD, ended, installed_or_skip};
 use families::PbftFamily;
 
 #[path = "common/browser.rs"]
@@ -26,8 +26,7 @@ mod families;
 
 /// A browser that reports errors and requests; `None`, with a word, where there is none.
 fn browser(width: u32, height: u32) -> Option<Browser> {
-    if !is_installed("chromium", "--version") {
-        eprintln!("skipped: there is no chromium");
+    if !installed_or_skip("chromium", "--version") {
         return None;
     }
     let mut browser = Browser::start(width, height);

@@ -150,9 +150,8 @@ fn synod_manages_users() {
 /// The same with etcd's client.
 #[test]
 fn etcdctl_manages_users() {
-    match common::is_installed("etcdctl", "--help") {
-        true => story("etcdctl"),
-        false => eprintln!("skipped: etcdctl is not installed (Debian: etcd-client)"),
+    if common::installed_or_skip("etcdctl", "--help") {
+        story("etcdctl");
     }
 }
 

@@ -16,7 +16,7 @@ fn document() -> String {
 
 /// The one source file whose path ends like this, in any crate.
 fn source(ending: &str) -> String {
-    let mut folders = vec![root().join("crates")];
+    let mut folders = vec![root().join("consensus"), root().join("store")];
     let mut found = Vec::new();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).expect("a folder").flatten() {

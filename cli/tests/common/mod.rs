@@ -555,7 +555,21 @@ pub fn is_the_page(name: &str, printed: &[u8]) {
     assert!(printed == committed, "{} is not what its command prints", path.display());
 }
 
-/// Whether a program can be started.
-pub fn is_installed(program: &str, argument: &str) -> bool {
-    Command::new(program).arg(argument).stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok()
+/// Reports that a test cannot run on this machine. CI sets `SYNOD_NO_SKIP`, which makes that a failure.
+#[track_caller]
+pub fn skip(reason: &str) {
+    assert!(std::env::var_os("SYNOD_NO_SKIP").is_none(), "SYNOD_NO_SKIP is set, but {reason}");
+    // `eprintln!` would be captured, and hidden because the test passes.
+    let line = format!("skipped {}: {reason}\n", std::thread::current().name().unwrap_or("a test"));
+    std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).expect("standard error");
+}
+
+/// Whether a program can be started. If not, the test is reported as [skipped](skip).
+#[track_caller]
+pub fn installed_or_skip(program: &str, argument: &str) -> bool {
+    let status = Command::new(program).arg(argument).stdout(Stdio::null()).stderr(Stdio::null()).status();
+    if status.is_err() {
+        skip(&format!("{program} is not installed"));
+    }
+    status.is_ok()
 }

@@ -1,32 +1,23 @@
 //! Replays transcripts of a real etcd on the store alone.
 //!
-//! The four transcripts (3.4.23 and 3.5.1, two seeds each; from `../shared/oracles/etcd/transcripts`) hold
+//! The four transcripts (3.4.23 and 3.5.1, two seeds each; from `testdata/etcd/transcripts`) hold
 //! requests and responses of the JSON gateway. Here they are converted to operations and applied, and the
 //! store's replies are converted back. Headers are compared by their revision alone, ties of a sort by anything
-//! but the key in any order, and the remaining time of a lease not at all. Without the folder the test says so
-//! and passes.
+//! but the key in any order, and the remaining time of a lease not at all.
 
 mod gateway;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::Path;
 
 use gateway::{Gateway, canonical};
 use serde_json::Value;
 
-fn folder() -> Option<PathBuf> {
-    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../shared/oracles/etcd/transcripts");
-    root.is_dir().then_some(root)
-}
-
 fn replay(name: &str) {
-    let Some(folder) = folder() else {
-        println!("skipped: the folder shared/oracles/etcd/transcripts is not beside the checkout");
-        return;
-    };
-    let text = fs::read_to_string(folder.join(name)).expect("a transcript");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/etcd/transcripts").join(name);
+    let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let mut gateway = Gateway::default();
-    let (mut matched, mut total, mut hashes) = (0, 0, 0);
+    let (mut steps, mut hashes) = (0, 0);
     for line in text.lines() {
         let step: Value = serde_json::from_str(line).expect("a line of JSON");
         if step["i"] == "hashkv" {
@@ -55,14 +46,12 @@ fn replay(name: &str) {
                 (canonical(path, &step["req"], got), canonical(path, &step["req"], step["resp"].clone()));
             assert_eq!(got, expected, "{name}: step {} {path} {}", step["i"], step["req"]);
         }
-        total += 1;
-        matched += 1;
+        steps += 1;
         // Frees compacted versions meanwhile, which must make no difference.
         gateway.store.scrub(7);
         assert_eq!(gateway.store.digest(), gateway.store.digest_audited(), "{name}: step {}", step["i"]);
     }
-    assert_eq!((matched, hashes), (total, 3));
-    assert_eq!(total, 701, "700 requests and a watch");
+    assert_eq!((steps, hashes), (701, 3), "{name}: 700 requests and a watch, and three hashes");
 }
 
 /// The store replies exactly as etcd 3.4.23 did, including the consistency hashes.
