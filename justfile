@@ -15,6 +15,10 @@ test:
 ci:
     .ci/run
 
+# The tests that read other projects' public test files, from a directory laid out as testdata/README.md says.
+oracles directory:
+    .ci/oracles {{quote(directory)}}
+
 # Format and lint, as CI does.
 lint:
     cargo fmt --all
@@ -50,7 +54,7 @@ _release commit:
     [ ! -e $root/bin/synod ] || exit 0
     source=$(mktemp -d) && trap 'rm -rf "$source"' EXIT
     git archive {{commit}} | tar -x -C "$source"
-    cargo install --locked --path "$source/crates/cli" --root $root
+    cargo install --locked --path "$(find "$source" -maxdepth 2 -type d -name cli)" --root $root
 
 # The seam in one thread: commands a second through three replicas.
 bench-seam:
@@ -83,7 +87,7 @@ rot:
 
 # How the checker grows, as docs/checker-growth.svg and as a table (docs/figures.md).
 bench-check:
-    cargo run --release -p synod-check --example growth docs/checker-growth.svg
+    cargo run --release -p synod-check-cli --example growth docs/checker-growth.svg
     cargo build --release
     cargo build --release -p synod-check --examples
     bench/checker | tee target/checker.md
@@ -210,6 +214,23 @@ kube *flags:
     cargo build --release
     bench/kube {{flags}} --into docs/kubernetes.md
 
+# What clients see when the leader fails, beside a real etcd (docs/failover.md). Needs Go and strace, and ten minutes.
+failover etcd *flags: (_failover "table" "--chart docs/failover.svg --etcd" etcd flags)
+
+# The same when each member in turn is cut off from its peers.
+failover-cut etcd *flags: (_failover "cut" "--etcd" etcd flags)
+
+# The same cuts under Kubernetes; `programs` is a directory with kube-apiserver and kube-controller-manager.
+failover-kube etcd programs *flags: (_failover "kube" "--etcd" etcd "--kubernetes" programs flags)
+
+# Needless elections under load, over slow links, and beside busy processes (docs/failover.md). Takes 40 minutes.
+failover-elections *flags: (_failover "load" flags) (_failover "delay" flags) (_failover "busy" flags)
+
+_failover command *flags:
+    cargo build --release
+    go build -C bench/failover -o ../../target/failover .
+    target/failover {{command}} --synod target/release/synod --json target/failover-{{command}}.json --into docs/failover.md {{flags}}
+
 # What each protocol gives and costs, and how that grows with the members; with `cargo xtask figures` into docs/figures.md.
 family:
     cargo run --release -- bench family --markdown target/family.md
@@ -231,3 +252,7 @@ claims etcd="":
 deb:
     cargo build --locked --profile dist --package synod-cli
     packages/debian/build target/dist/synod target
+
+# The static Linux binary, the Debian package, the chart and their checksums, in target/release-VERSION (packages/README.md).
+release:
+    packages/release

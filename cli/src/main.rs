@@ -4,7 +4,7 @@
 //! command line as it is; under the names `etcdctl` and `etcdutl` it is those tools.
 
 mod bench;
-mod check;
+
 mod claims;
 mod play;
 mod progress;
@@ -16,7 +16,7 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::check::CheckArgs;
+
 use synod_ctl::target::Target;
 use synod_ctl::words::{self, Dialect};
 use synod_server::{contract, demo, descriptors, keygen, proxy, recover, serve};
@@ -36,7 +36,14 @@ enum Command {
     /// Run a local cluster in this process (the default)
     Demo(demo::Options),
     /// Find the strongest consistency level of a history
-    Check(check::CheckArgs),
+    #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, disable_help_subcommand = true)]
+    Check {
+        /// The checks of etcdctl, which need a running cluster
+        #[command(subcommand)]
+        cluster: Option<synod_ctl::Check>,
+        #[command(flatten)]
+        histories: synod_check_cli::Args,
+    },
     Simulate(simulate::Options),
     Test(Box<synod_harness::Args>),
     Play(play::Options),
@@ -148,11 +155,8 @@ fn main() -> ExitCode {
         Command::Test(args) => synod_harness::run(&args),
         Command::Play(options) => play::run(&options),
         Command::Contract(options) => contract::run(&options),
-        Command::Check(CheckArgs { cluster: Some(check), .. }) => synod_ctl::run_check(&cli.target, &check),
-        Command::Check(args) => check::run(args).unwrap_or_else(|wrong| {
-            eprintln!("synod check: {wrong:#}");
-            ExitCode::from(2)
-        }),
+        Command::Check { cluster: Some(check), .. } => synod_ctl::run_check(&cli.target, &check),
+        Command::Check { histories, .. } => synod_check_cli::run(&histories),
         Command::Serve { flags } => serve::run(serve::Name::Synod, &flags),
     }
 }

@@ -28,7 +28,7 @@ fn a_report_begins_with_what_is_wrong() {
         r#"stale-read.edn: not linearizable: process 1 read "draft" after "final" had replaced it"#
     );
     assert!(lines[1].contains("3 operations of 2 processes, 0 without an answer"), "{said}");
-    assert_eq!(lines[2], "  read as: a register; --model says otherwise");
+    assert_eq!(lines[2], "  read as: a register; override with --model");
     let sets = text(&check(&[&example("sets-by-key.edn")]).stdout);
     assert!(
         sets.contains("1 without an answer") && sets.contains("read as: a set, one for each key"),
@@ -57,7 +57,7 @@ fn a_store_is_read_as_a_whole() {
     assert_eq!(names, [true, true], "{said}");
     let nothing = check(&[&tempfile::tempdir().expect("a folder").path().display().to_string()]);
     assert_eq!(nothing.status.code(), Some(2));
-    assert!(text(&nothing.stderr).contains("no history in it"));
+    assert!(text(&nothing.stderr).contains("no history found"));
 }
 
 /// A pair that may be a key with a value, or a single value, causes an error; a flag resolves it.

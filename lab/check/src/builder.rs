@@ -293,7 +293,7 @@ fn find_duplicate_ids(history: &mut History) {
                 continue;
             }
             warn(&mut history.warnings, WarningKind::DuplicateId, operation.line, || {
-                format!("id {} comes twice; operations are told apart by position", operation.id)
+                format!("id {} occurs twice; operations are identified by position", operation.id)
             });
         } else {
             seen.insert_unique(hash, i as u32, |&j| hasher.hash_one(operations[j as usize].id));

@@ -133,7 +133,7 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
             // One more search knows this level, and needs no reads that say what they saw.
             let all: Vec<u32> = (0..history.operations.len() as u32).collect();
             verdict = linearizable::search_part(history, &all, budget);
-            algorithm = "wing-gong-lowe (what was read does not tell the order of some writes)".into();
+            algorithm = "wing-gong-lowe (the reads do not determine the order of some writes)".into();
         }
         ladder.found_among(&Level::TRANSACTIONS, level, verdict, algorithm, since);
     }

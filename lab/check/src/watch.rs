@@ -109,7 +109,7 @@ impl<'a> Record<'a> {
             Some((_, other)) if *other != change => {
                 let name = self.history.key(key);
                 self.disputed.get_or_insert_with(|| {
-                    format!("the change of {name} at revision {revision} is told in two ways")
+                    format!("the change of {name} at revision {revision} is reported in two different ways")
                 });
             }
             Some(_) => {}

@@ -100,7 +100,7 @@ pub(crate) fn cyclic_causality(reads_from: &ReadsFrom, placed: &[Op]) -> BadPatt
         Step { before, after, why }
     });
     BadPattern::of(
-        "CyclicCO: what was read goes round in a circle with what was written after it",
+        "CyclicCO: the reads and the writes that follow them form a cycle",
         steps.collect(),
     )
 }

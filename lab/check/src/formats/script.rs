@@ -142,7 +142,7 @@ impl Script {
             ImportError::new(
                 format,
                 Place { line, column: 1 },
-                "to be told what a pair [a b] is, because the verdict depends on it: with --keys each it is the value b of key a, \
+                "the meaning of a pair [a b], because the verdict depends on it: with --keys each it is the value b of key a, \
                  with --keys one it is a value",
             )
         };

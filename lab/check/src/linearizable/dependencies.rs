@@ -35,7 +35,7 @@ pub(super) fn order(history: &History, part: &[u32]) -> Ordered {
         Verdict::Holds(witness) => Ordered::Order(witness.order),
         Verdict::Violated(evidence) => Ordered::Cycle(evidence),
         Verdict::Unknown(_) => {
-            Ordered::Other(Placement::Declined("what was read does not tell the order of some writes"))
+            Ordered::Other(Placement::Declined("the reads do not determine the order of some writes"))
         }
     }
 }

@@ -90,7 +90,7 @@ fn lives(history: &History, part: &[u32]) -> Result<(Lives, Idle), Checked> {
             (Call::Read, Outcome::Ok(Reply::Done)) => idle.push(i),
             (_, Outcome::Failed) | (Call::Read, _) | (Call::Remove(_), _) => {}
             (Call::Add(_), Outcome::Ok(Reply::Flag(false))) => {
-                return Err(Checked::Declined("an add was told that the element was there"));
+                return Err(Checked::Declined("an add reported that the element was there"));
             }
             (Call::Add(value), _) => {
                 let life = ElementSpan {
@@ -115,7 +115,7 @@ fn lives(history: &History, part: &[u32]) -> Result<(Lives, Idle), Checked> {
             continue;
         }
         if matches!(of(i).outcome, Outcome::Ok(Reply::Flag(false))) {
-            return Err(Checked::Declined("a remove was told that the element was not there"));
+            return Err(Checked::Declined("a remove reported that the element was not there"));
         }
         let told = matches!(of(i).outcome, Outcome::Ok(Reply::Flag(true)));
         let life = lives.get_mut(value).filter(|life| !of(i).precedes(of(life.added)));

@@ -1,4 +1,4 @@
-//! Finds the histories in a folder: a store of Jepsen or Maelstrom, one of its runs, or a folder of files.
+//! Finds the histories in a directory: a store of Jepsen or Maelstrom, one of its runs, or a directory of files.
 //!
 //! Both tools write `store/TEST/TIME/` with the history as `history.edn`, as `history.txt`, and within `jepsen.log`;
 //! the first of these that exists is read, compressed (`.gz`) or not. The links `latest` and `current` are skipped, because they point to other
@@ -14,15 +14,15 @@ const HISTORIES: [&str; 3] = ["history.edn", "history.txt", "jepsen.log"];
 /// The file extensions of other histories.
 const ENDINGS: [&str; 7] = ["edn", "json", "jsonl", "ndjson", "log", "txt", "hist"];
 
-/// The depth at which runs are found: `store/TEST/TIME`, and a folder around them.
+/// The depth at which runs are found: `store/TEST/TIME`, and a directory around them.
 const DEPTH_MAX: usize = 4;
 
-/// The histories of a folder, each with a name for the report.
-pub(super) fn histories(folder: &Path) -> anyhow::Result<Vec<(PathBuf, String)>> {
+/// The histories of a directory, each with a name for the report.
+pub(super) fn histories(directory: &Path) -> anyhow::Result<Vec<(PathBuf, String)>> {
     let mut found = Vec::new();
-    runs(folder, DEPTH_MAX, &mut found)?;
+    runs(directory, DEPTH_MAX, &mut found)?;
     if found.is_empty() {
-        found = entries(folder)?;
+        found = entries(directory)?;
         found.retain(|path| {
             let ending = uncompressed(path).extension().map(|ending| ending.to_string_lossy().to_lowercase());
             path.is_file() && ending.is_some_and(|ending| ENDINGS.contains(&&*ending))
@@ -32,7 +32,7 @@ pub(super) fn histories(folder: &Path) -> anyhow::Result<Vec<(PathBuf, String)>>
         let of_run =
             uncompressed(&file).file_name().is_some_and(|name| HISTORIES.iter().any(|known| *known == name));
         let shown = if of_run { file.parent().unwrap_or(&file) } else { &file };
-        let inside = shown.strip_prefix(folder).unwrap_or(shown);
+        let inside = shown.strip_prefix(directory).unwrap_or(shown);
         let name = if inside.as_os_str().is_empty() {
             shown.file_name().unwrap_or_default()
         } else {
@@ -50,19 +50,19 @@ fn uncompressed(path: &Path) -> PathBuf {
     if is_gzip { path.with_extension("") } else { path.to_path_buf() }
 }
 
-fn entries(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let cannot = || format!("cannot read {}", folder.display());
+fn entries(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let cannot = || format!("cannot read {}", directory.display());
     let mut paths = Vec::new();
-    for entry in std::fs::read_dir(folder).with_context(cannot)? {
+    for entry in std::fs::read_dir(directory).with_context(cannot)? {
         paths.push(entry.with_context(cannot)?.path());
     }
     paths.sort();
     Ok(paths)
 }
 
-fn runs(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) -> anyhow::Result<()> {
+fn runs(directory: &Path, depth: usize, found: &mut Vec<PathBuf>) -> anyhow::Result<()> {
     let mut candidates =
-        HISTORIES.iter().flat_map(|name| [folder.join(name), folder.join(format!("{name}.gz"))]);
+        HISTORIES.iter().flat_map(|name| [directory.join(name), directory.join(format!("{name}.gz"))]);
     if let Some(history) = candidates.find(|path| path.is_file()) {
         found.push(history);
         return Ok(());
@@ -70,7 +70,7 @@ fn runs(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) -> anyhow::Result
     if depth == 0 {
         return Ok(());
     }
-    for path in entries(folder)? {
+    for path in entries(directory)? {
         if path.is_dir() && !path.is_symlink() {
             runs(&path, depth - 1, found)?;
         }
@@ -85,12 +85,12 @@ mod tests {
     /// Each run is found once, by its preferred file, and named by test and time.
     #[test]
     fn a_store_is_its_runs() {
-        let store = tempfile::tempdir().expect("a folder");
+        let store = tempfile::tempdir().expect("a directory");
         let run = |name: &str, files: &[&str]| {
-            let folder = store.path().join(name);
-            std::fs::create_dir_all(&folder).expect("a folder");
+            let directory = store.path().join(name);
+            std::fs::create_dir_all(&directory).expect("a directory");
             for file in files {
-                std::fs::write(folder.join(file), "").expect("a file");
+                std::fs::write(directory.join(file), "").expect("a file");
             }
         };
         run("lin-kv/20210226T1", &["history.edn", "history.txt", "jepsen.log", "results.edn"]);

@@ -2,7 +2,7 @@
 //!
 //! Reads histories in any supported format and prints a table of verdicts, or with `--json` one object per history.
 //! With `--require`, the exit status is for CI: 0 the level holds, 1 it does not, 2 the input is invalid, 3 unknown
-//! within the limits. The checker itself is a library without clock or terminal; this module adds both.
+//! within the limits. The checker itself is a library without clock or terminal; this crate adds both.
 
 use std::fs::File;
 use std::io::{BufReader, IsTerminal, Read, Write};
@@ -20,21 +20,14 @@ use synod_check::history::{Datum, ModelKind};
 use synod_check::verdict::Level;
 use synod_check::{html, json};
 
-mod folders;
+mod directories;
 mod table;
 
 /// Find the strongest consistency level of a history
 #[derive(clap::Args)]
-#[command(
-    args_conflicts_with_subcommands = true,
-    subcommand_negates_reqs = true,
-    disable_help_subcommand = true
-)]
-pub(crate) struct CheckArgs {
-    /// The checks of etcdctl, which need a running cluster
-    #[command(subcommand)]
-    pub(crate) cluster: Option<crate::ctl::Check>,
-    /// Histories: files in any supported format (gzip too), a folder of etcd robustness reports, or - for standard input
+pub struct Args {
+    /// Histories: files in any supported format (gzip too), a directory of etcd robustness reports, or - for
+    /// standard input
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Print one JSON object for each history
@@ -74,7 +67,7 @@ pub(crate) struct CheckArgs {
     /// Time limit for each history, in seconds
     #[arg(long, value_name = "SECONDS")]
     time_max: Option<u64>,
-    /// Number of threads [default: one per processor]
+    /// Number of threads [default: one per CPU core]
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
 }
@@ -83,7 +76,7 @@ fn requirement(name: &str) -> Result<Requirement, String> {
     let of_transactions = Level::TRANSACTIONS.into_iter().filter(|level| !Level::ALL.contains(level));
     let levels = Level::ALL.into_iter().chain(of_transactions).map(Level::name);
     let known: Vec<&str> = levels.chain(Guarantee::ALL.iter().map(|guarantee| guarantee.name())).collect();
-    Requirement::by_name(name).ok_or_else(|| format!("no such level; one of {}", known.join(", ")))
+    Requirement::by_name(name).ok_or_else(|| format!("unknown level; use one of {}", known.join(", ")))
 }
 
 fn format(name: &str) -> Result<Format, String> {
@@ -91,7 +84,7 @@ fn format(name: &str) -> Result<Format, String> {
     match name {
         // The library reads this notation of sessions along with dbcop's.
         "plume" | "polysi" => Ok(Format::Dbcop),
-        _ => Format::by_name(name).ok_or_else(|| format!("no such format; one of {}, plume", known())),
+        _ => Format::by_name(name).ok_or_else(|| format!("unknown format; use one of {}, plume", known())),
     }
 }
 
@@ -103,14 +96,14 @@ fn renaming(pair: &str) -> Result<(String, String), String> {
 
 fn model(name: &str) -> Result<ModelKind, String> {
     let known = || ModelKind::ALL.map(|(_, name)| name).join(", ");
-    ModelKind::by_name(name).ok_or_else(|| format!("no such model; one of {}", known()))
+    ModelKind::by_name(name).ok_or_else(|| format!("unknown model; use one of {}", known()))
 }
 
 fn keys(name: &str) -> Result<Keys, String> {
     match name {
         "each" => Ok(Keys::Each),
         "one" => Ok(Keys::One),
-        _ => Err("each (a pair is a key and its value) or one (a pair is a value)".to_string()),
+        _ => Err("expected each (a pair is a key and its value) or one (a pair is a value)".to_string()),
     }
 }
 
@@ -124,36 +117,42 @@ fn datum(text: &str) -> Result<Datum, String> {
 
 /// The result of the whole run; a later variant takes precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Ending {
+enum Status {
     Holds,
     Unknown,
     Fails,
     Unusable,
 }
 
-impl From<Ending> for ExitCode {
-    fn from(ending: Ending) -> ExitCode {
-        ExitCode::from(match ending {
-            Ending::Holds => 0,
-            Ending::Fails => 1,
-            Ending::Unusable => 2,
-            Ending::Unknown => 3,
+impl From<Status> for ExitCode {
+    fn from(status: Status) -> ExitCode {
+        ExitCode::from(match status {
+            Status::Holds => 0,
+            Status::Fails => 1,
+            Status::Unusable => 2,
+            Status::Unknown => 3,
         })
     }
 }
 
 /// Checks every history of every file.
-///
-/// # Errors
-/// If a page cannot be written or standard output is closed. Invalid inputs are reported and give exit status 2.
-pub(crate) fn run(args: CheckArgs) -> anyhow::Result<ExitCode> {
+#[must_use]
+pub fn run(args: &Args) -> ExitCode {
+    check(args).unwrap_or_else(|error| {
+        eprintln!("synod check: {error:#}");
+        Status::Unusable.into()
+    })
+}
+
+/// Fails if a page cannot be written or standard output is closed. An invalid input only sets the exit status.
+fn check(args: &Args) -> anyhow::Result<ExitCode> {
     let mut reader = Reader::default();
     reader.options = Options { format: args.format, model: args.model, initial: args.initial.clone() };
     reader.keys = args.keys;
     for (name, operation) in &args.map {
         reader.mapping.insert(name, operation)?;
     }
-    let mut run = Run { args: &args, ending: Ending::Holds, checked: 0, failed: None };
+    let mut run = Run { args, status: Status::Holds, checked: 0, failed: None };
     if is_robustness_run(&args.files) {
         let files: Vec<(PathBuf, i64)> =
             args.files.iter().map(|file| (file.clone(), client_of(file))).collect();
@@ -162,7 +161,7 @@ pub(crate) fn run(args: CheckArgs) -> anyhow::Result<ExitCode> {
         for file in &args.files {
             if file.is_dir() {
                 let files = reports(file)?;
-                let histories = if files.is_empty() { folders::histories(file)? } else { Vec::new() };
+                let histories = if files.is_empty() { directories::histories(file)? } else { Vec::new() };
                 if histories.is_empty() {
                     run.robustness(&file.display().to_string(), &files);
                 }
@@ -175,7 +174,7 @@ pub(crate) fn run(args: CheckArgs) -> anyhow::Result<ExitCode> {
     }
     match run.failed.take() {
         Some(error) => Err(error),
-        None => Ok(run.ending.into()),
+        None => Ok(run.status.into()),
     }
 }
 
@@ -189,29 +188,30 @@ fn is_robustness_run(files: &[PathBuf]) -> bool {
 
 /// The client's number in `.../client-7/operations.json`.
 fn client_of(file: &Path) -> i64 {
-    let folder = file.parent().and_then(Path::file_name).map(|name| name.to_string_lossy().into_owned());
-    folder.and_then(|name| name.strip_prefix("client-")?.parse().ok()).unwrap_or(0)
+    let directory = file.parent().and_then(Path::file_name).map(|name| name.to_string_lossy().into_owned());
+    directory.and_then(|name| name.strip_prefix("client-")?.parse().ok()).unwrap_or(0)
 }
 
-/// The reports in a folder and in its `client-N` folders.
-fn reports(folder: &Path) -> anyhow::Result<Vec<(PathBuf, i64)>> {
-    let mut folders = vec![folder.to_path_buf()];
-    let entries = std::fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?;
+/// The reports in a directory and in its `client-N` directories.
+fn reports(directory: &Path) -> anyhow::Result<Vec<(PathBuf, i64)>> {
+    let mut directories = vec![directory.to_path_buf()];
+    let entries =
+        std::fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))?;
     for entry in entries {
-        let path = entry.with_context(|| format!("cannot read {}", folder.display()))?.path();
+        let path = entry.with_context(|| format!("cannot read {}", directory.display()))?.path();
         if path.is_dir() {
-            folders.push(path);
+            directories.push(path);
         }
     }
-    folders.sort_by_key(|folder| (client_of(&folder.join("x")), folder.clone()));
-    let named = |folder: &PathBuf| ["operations.json", "watch.json"].map(|name| folder.join(name));
-    let files = folders.iter().flat_map(named).filter(|file| file.is_file());
+    directories.sort_by_key(|directory| (client_of(&directory.join("x")), directory.clone()));
+    let named = |directory: &PathBuf| ["operations.json", "watch.json"].map(|name| directory.join(name));
+    let files = directories.iter().flat_map(named).filter(|file| file.is_file());
     Ok(files.map(|file| (file.clone(), client_of(&file))).collect())
 }
 
 struct Run<'a> {
-    args: &'a CheckArgs,
-    ending: Ending,
+    args: &'a Args,
+    status: Status,
     checked: usize,
     /// An error of this program rather than of the input.
     failed: Option<anyhow::Error>,
@@ -220,7 +220,7 @@ struct Run<'a> {
 impl Run<'_> {
     fn unusable(&mut self, file: &Path, why: &dyn std::fmt::Display) {
         eprintln!("{}: {why}", file.display());
-        self.ending = self.ending.max(Ending::Unusable);
+        self.status = self.status.max(Status::Unusable);
     }
 
     fn file(&mut self, file: &Path, name: &str, reader: &Reader) {
@@ -251,8 +251,11 @@ impl Run<'_> {
             }
         }
         if files.is_empty() {
-            return self
-                .unusable(Path::new(name), &"no history in it: neither a store of Jepsen's or Maelstrom's, nor etcd's operations.json or watch.json");
+            return self.unusable(
+                Path::new(name),
+                &"no history found; expected a Jepsen or Maelstrom store, or etcd's \
+                 operations.json or watch.json",
+            );
         }
         self.history(run.finish().into());
     }
@@ -277,7 +280,7 @@ impl Run<'_> {
             steps_max: self.args.steps_max,
             memory_max: self.args.memory_max.saturating_mul(1 << 20).saturating_sub(OWN_BYTES).max(1 << 20),
             deadline: self.args.time_max.map(Duration::from_secs),
-            threads: self.args.threads.unwrap_or_else(processors).max(1),
+            threads: self.args.threads.unwrap_or_else(cpu_cores).max(1),
             watcher: &terminal,
         };
         let assessment = Assessment::of(recording, &budget);
@@ -288,10 +291,10 @@ impl Run<'_> {
             {
                 eprintln!("{}: {} does not apply to {}", history.name, guarantee.name(), recording.read_as());
             }
-            self.ending = self.ending.max(match assessment.decided(required) {
-                Some(true) => Ending::Holds,
-                Some(false) => Ending::Fails,
-                None => Ending::Unknown,
+            self.status = self.status.max(match assessment.decided(required) {
+                Some(true) => Status::Holds,
+                Some(false) => Status::Fails,
+                None => Status::Unknown,
             });
         }
         let mut out = std::io::stdout().lock();
@@ -315,7 +318,7 @@ impl Run<'_> {
     }
 }
 
-fn processors() -> usize {
+fn cpu_cores() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
@@ -346,12 +349,13 @@ struct Shown {
 }
 
 /// The interval of progress lines, and the delay of the first.
-const SPEAK_EVERY: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Terminal {
     fn new(name: &str) -> Terminal {
-        let shown =
-            std::io::stderr().is_terminal().then(|| Mutex::new(Shown { at: SPEAK_EVERY, something: false }));
+        let shown = std::io::stderr()
+            .is_terminal()
+            .then(|| Mutex::new(Shown { at: PROGRESS_INTERVAL, something: false }));
         Terminal { start: Instant::now(), name: name.to_string(), shown }
     }
 
@@ -375,7 +379,7 @@ impl Watcher for Terminal {
         if now < shown.at {
             return;
         }
-        *shown = Shown { at: now + SPEAK_EVERY, something: true };
+        *shown = Shown { at: now + PROGRESS_INTERVAL, something: true };
         let percent = done.saturating_mul(100).checked_div(all).unwrap_or(0);
         eprint!("\r\x1b[K{}: {phase} {percent}% ({done} of {all}, {} s)", self.name, now.as_secs());
     }

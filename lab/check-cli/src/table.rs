@@ -24,11 +24,11 @@ pub(super) fn table(assessment: &Assessment<'_>) -> String {
     let unanswered = reading::unanswered(history);
     let _ = writeln!(
         out,
-        "  {operations} operations of {processes} processes{keys}, {unanswered} without an answer ({model}, from {format})"
+        "  {operations} operations of {processes} processes{keys}, {unanswered} without a response ({model}, from {format})"
     );
-    let _ = writeln!(out, "  read as: {}; --model says otherwise", recording.read_as());
+    let _ = writeln!(out, "  read as: {}; override with --model", recording.read_as());
     if let Some(initial) = recording.assumed_initial() {
-        let _ = writeln!(out, "  initial value: {initial} (assumed; --initial sets another)");
+        let _ = writeln!(out, "  initial value: {initial} (assumed; override with --initial)");
     }
     out += &levels(assessment);
     for finding in &report.watch {
