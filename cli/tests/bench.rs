@@ -109,10 +109,10 @@ fn missing_keys_cause_a_warning() {
     let cluster = Cluster::start(1, &[]);
     let endpoint = cluster.endpoints();
     let words = ["load", "get", "--endpoints", &endpoint, "--requests=10", "--warmup=0", "--keys=70"];
-    assert!(ended(&mut bench(&words)).1.contains("0 of 70 keys are there"));
+    assert!(ended(&mut bench(&words)).1.contains("0 of 70 keys exist"));
     let filled = [&words[..], &["--fill"]].concat();
-    assert!(!ended(&mut bench(&filled)).1.contains("keys are there"));
-    assert!(!ended(&mut bench(&words)).1.contains("keys are there"));
+    assert!(!ended(&mut bench(&filled)).1.contains("keys exist"));
+    assert!(!ended(&mut bench(&words)).1.contains("keys exist"));
 }
 
 /// A run continues after a restart of its member, and SIGINT prints the results until then.
@@ -192,33 +192,33 @@ fn watchers_of_a_dead_member() {
 #[test]
 fn invalid_flags() {
     for (words, said) in [
-        ("load --connections=0", "allowed is 1 to 50000"),
-        ("load --streams=0", "allowed is 1 to 100000"),
-        ("load --seconds=0", "without time"),
-        ("load --seconds -1", "allowed is 0 to 604800"),
-        ("load --seconds=nan", "allowed is 0 to 604800"),
-        ("load --warmup=inf", "allowed is 0 to 604800"),
-        ("load --requests=0", "without requests"),
+        ("load --connections=0", "expected 1 to 50000"),
+        ("load --streams=0", "expected 1 to 100000"),
+        ("load --seconds=0", "greater than 0"),
+        ("load --seconds -1", "expected 0 to 604800"),
+        ("load --seconds=nan", "expected 0 to 604800"),
+        ("load --warmup=inf", "expected 0 to 604800"),
+        ("load --requests=0", "greater than 0"),
         ("load --rate -5", "not between 0.1 and 10,000,000"),
         ("load --rate=0", "not between 0.1 and 10,000,000"),
-        ("load --keys=0", "one key at least"),
-        ("load --key-bytes=2", "5 bytes at least"),
-        ("load --key-bytes=9999", "allowed is 1024"),
-        ("load --value-bytes=99999999", "allowed is 16777216"),
-        ("load --value-bytes=9..3", "the shortest comes first"),
-        ("load --value-bytes=some", "two with .. between them"),
-        ("load --choice=nearest", "allowed is uniform, sequential, zipf"),
+        ("load --keys=0", "at least one key"),
+        ("load --key-bytes=2", "at least 5 bytes"),
+        ("load --key-bytes=9999", "the limit is 1024"),
+        ("load --value-bytes=99999999", "the limit is 16777216"),
+        ("load --value-bytes=9..3", "the minimum must come first"),
+        ("load --value-bytes=some", "a range such as 16..4096"),
+        ("load --choice=nearest", "expected uniform, sequential, zipf"),
         ("load --choice=zipf:9", "not between 0.01 and 5"),
-        ("load --choice=hot:0", "allowed is 1 to 10000"),
-        ("load mixed --reads=101", "allowed is 0 to 100"),
-        ("load range --limit=0", "allowed is 1 to 1000000"),
+        ("load --choice=hot:0", "expected 1 to 10000"),
+        ("load mixed --reads=101", "expected 0 to 100"),
+        ("load range --limit=0", "expected 1 to 1000000"),
         ("load --pids=4294967295", "--pids: process 4294967295"),
         ("load --html=/nowhere/page.html", "cannot write /nowhere/page.html"),
-        ("watch --watchers=0", "allowed is 1 to 1000000"),
-        ("watch --connections=0", "allowed is 1 to 50000"),
+        ("watch --watchers=0", "expected 1 to 1000000"),
+        ("watch --connections=0", "expected 1 to 50000"),
         ("watch --rate=0", "not between 0.1 and 1,000,000"),
-        ("watch --seconds=0", "without time"),
-        ("watch --value-bytes=3", "allowed is 20"),
+        ("watch --seconds=0", "greater than 0"),
+        ("watch --value-bytes=3", "expected 20"),
     ] {
         let (status, told) = ended(&mut bench(&words.split(' ').collect::<Vec<_>>()));
         assert!(!status.success() && told.contains(said), "{words}: {told}");

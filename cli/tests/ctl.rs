@@ -242,7 +242,7 @@ fn bytes_in_and_out() {
     let full = File::options().write(true).open("/dev/full").expect("there is one");
     let unwritten = shell.command(&["get", "k", "--prefix"]).stdout(full).output().expect("synod runs");
     assert!(!unwritten.status.success());
-    assert!(String::from_utf8_lossy(&unwritten.stderr).contains("cannot be written"));
+    assert!(String::from_utf8_lossy(&unwritten.stderr).contains("cannot write the output"));
     let (mut child, lines) = shell.start(&["completions", "bash"]);
     drop(lines);
     let mut said = String::new();
@@ -411,6 +411,6 @@ fn bench_on_one_member() {
         shell.fails(&["bench", "compare", "--synod", "synod", "--turns", "0"]).contains("--turns 1 to 1000")
     );
     assert!(
-        shell.fails(&["bench", "compare", "--etcd", "/bin/true"]).contains("does not say that it is etcd")
+        shell.fails(&["bench", "compare", "--etcd", "/bin/true"]).contains("is not etcd")
     );
 }

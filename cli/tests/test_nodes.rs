@@ -159,7 +159,7 @@ fn misbehaving_nodes_are_named() {
         ("crashes", ["n1 crashed: it exited with status 1", "out of cheese"]),
         ("chats", ["n1 printed a line that is not JSON", "got a request"]),
         ("hangs --timeout 2", ["n1 hangs", r#""type":"echo""#]),
-        ("misaddresses", ["n1 printed a message whose \"dest\" is no node", "n99"]),
+        ("misaddresses", ["n1 printed a message whose \"dest\" is not a node", "n99"]),
         ("forgets-in-reply-to --timeout 2", ["got no reply", "@n1"]),
         ("forgets-echo", ["n1 answered echo without \"echo\"", "echo_ok"]),
         ("garbles", ["@n1 asked for an echo", "something else"]),

@@ -75,8 +75,8 @@ fn tables(outcome: &Value) -> Result<String> {
         }
     }
     let title = |row: &&Value| {
-        let (figure, unit) =
-            (row["figure"].as_str().unwrap_or_default(), row["unit"].as_str().unwrap_or_default());
+        let figure = row["label"].as_str().or(row["figure"].as_str()).unwrap_or_default();
+        let unit = row["unit"].as_str().unwrap_or_default();
         format!("{figure}, {unit}").replace(", /s", " a second")
     };
     let mut sets: Vec<(Vec<String>, String)> = Vec::new();

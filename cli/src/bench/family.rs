@@ -1,7 +1,6 @@
 //! `synod bench family`: guarantees and cost of all protocols in one table.
 //!
-//! Times come from real members on loopback. Message counts come from the simulator, which counts exactly and tells
-//! heartbeats from commits.
+//! Times come from real members on loopback. Message counts come from the simulator, which counts exactly and separates heartbeats from commits.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -32,10 +31,10 @@ pub(super) struct Options {
     /// Duration of each measurement, in seconds
     #[arg(long, default_value_t = 4.0)]
     seconds: f64,
-    /// Folder for the clusters' data; use a real disk, or syncs cost nothing
+    /// Directory for the clusters' data; use a real disk, or syncs cost nothing
     #[arg(long, default_value = "target/bench")]
     data_dir: PathBuf,
-    /// Write the table to a file, too
+    /// Also write the table to this file
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
 }
@@ -53,10 +52,10 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
         protocol::find(name)?;
     }
     if let Some(count) = options.members.iter().find(|count| !(1..=13).contains(*count)) {
-        bail!("--members={count}: allowed is 1 to 13");
+        bail!("--members={count}: expected 1 to 13");
     }
     if !(0.1..=3600.0).contains(&options.seconds) {
-        bail!("--seconds is 0.1 to 3600");
+        bail!("--seconds must be 0.1 to 3600");
     }
     let sizes = if options.members.is_empty() { &SIZES[..] } else { &options.members };
     let wanted = |served: &&ServedProtocol| {
@@ -146,8 +145,8 @@ fn millis(time: Duration) -> String {
 
 fn table(lines: &[Line]) -> String {
     let mut out = String::from(
-        "| protocol | members | puts a second, 1,000 at once | CPU us for each | one client, median ms | messages a decision | bytes | \
-         syncs | bytes on the wire for each put of one client | syncs | after the loss of who is asked, ms |\n",
+        "| protocol | members | puts/s, 1,000 in flight | CPU us per put | one client, median ms | messages per commit | bytes | \
+         syncs | network bytes per put, one client | syncs | failover, ms |\n",
     );
     out.push_str("|---|---|---|---|---|---|---|---|---|---|---|\n");
     for line in lines {

@@ -1,4 +1,4 @@
-//! The flags that all kinds of load share, and what follows from them.
+//! The flags that all kinds of load share.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use clap::Args;
 use serde_json::Value;
 use synod_load::html::{self, Chapter};
 
-use crate::ctl::target::{Target, address};
+use synod_ctl::target::{Target, address};
 
 /// The options of all kinds of load.
 #[derive(Args)]
@@ -27,7 +27,7 @@ pub(super) struct Common {
     /// Print JSON instead of text
     #[arg(long)]
     pub(super) json: bool,
-    /// Write an HTML page with plots
+    /// Write an HTML page with charts
     #[arg(long, value_name = "FILE")]
     pub(super) html: Option<PathBuf>,
 }
@@ -69,7 +69,7 @@ pub(super) fn addresses(target: &Target) -> Result<Vec<SocketAddr>> {
 
 pub(super) fn seconds(flag: &str, value: f64) -> Result<Duration> {
     if !(0.0..=86_400.0 * 7.0).contains(&value) {
-        bail!("--{flag}={value}: allowed is 0 to 604800 seconds");
+        bail!("--{flag}={value}: expected 0 to 604800 seconds");
     }
     Ok(Duration::from_secs_f64(value))
 }

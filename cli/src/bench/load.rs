@@ -8,7 +8,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, ValueEnum};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
-use synod_load::client::Client;
+use synod_client::Client;
 use synod_load::drive;
 use synod_load::plan::{Choice, End, Kind, Pace, Plan};
 use synod_load::report::Report;
@@ -16,7 +16,7 @@ use synod_load::workload::key_name;
 
 use super::flags::{Common, addresses, seconds};
 use super::monitor::Monitor;
-use crate::ctl::target::Target;
+use synod_ctl::target::Target;
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Word {
@@ -36,13 +36,13 @@ pub(super) struct Options {
     kind: Word,
     #[command(flatten)]
     common: Common,
-    /// Requests in flight on each connection, at most
+    /// Maximum number of requests in flight per connection
     #[arg(long, default_value_t = 50)]
     streams: usize,
     /// Requests per second in an open loop, with latency from the intended start; a closed loop if not given
     #[arg(long)]
     rate: Option<f64>,
-    /// End after this number of requests, if that is before the time is over
+    /// Stop after this many requests, or at the time limit
     #[arg(long)]
     requests: Option<u64>,
     /// Duration of the warm-up, in seconds, which is not counted
@@ -64,7 +64,7 @@ pub(super) struct Options {
     /// Percentage of reads, for mixed
     #[arg(long, default_value_t = 90)]
     reads: u8,
-    /// Most keys of a response, for range
+    /// Maximum number of keys per response, for range
     #[arg(long, default_value_t = 100)]
     limit: u64,
     /// Write all keys first
@@ -84,19 +84,19 @@ fn choice(word: &str) -> Result<Choice> {
         None if word == "sequential" => Choice::Sequential,
         None if word == "zipf" => Choice::Zipf(1.0),
         Some(("zipf", exponent)) => {
-            Choice::Zipf(exponent.parse().with_context(|| format!("--choice={word}: no such exponent"))?)
+            Choice::Zipf(exponent.parse().with_context(|| format!("--choice={word}: invalid exponent"))?)
         }
         Some(("hot", keys)) => {
-            Choice::Hot(keys.parse().with_context(|| format!("--choice={word}: no such number of keys"))?)
+            Choice::Hot(keys.parse().with_context(|| format!("--choice={word}: invalid number of keys"))?)
         }
-        _ => bail!("--choice={word}: allowed is uniform, sequential, zipf, zipf:EXPONENT or hot:KEYS"),
+        _ => bail!("--choice={word}: expected uniform, sequential, zipf, zipf:EXPONENT or hot:KEYS"),
     })
 }
 
 /// Parses a length, or a range of lengths.
 fn lengths(word: &str) -> Result<(Option<usize>, usize), String> {
     let number = |word: &str| {
-        word.parse().map_err(|_| "allowed is a number of bytes, or two with .. between them".to_owned())
+        word.parse().map_err(|_| "expected a number of bytes, or a range such as 16..4096".to_owned())
     };
     match word.split_once("..") {
         None => Ok((None, number(word)?)),
@@ -174,12 +174,12 @@ async fn prepare(plan: &Plan, fill: bool, patience: Duration) -> Result<()> {
     };
     let asking = client.call::<pb::RangeResponse>(Method::Range, &count);
     let Ok(answer) = tokio::time::timeout(patience, asking).await else {
-        bail!("no answer from {} in {patience:?} (--command-timeout waits longer)", plan.endpoints[0]);
+        bail!("no response from {} within {patience:?}; raise --command-timeout to wait longer", plan.endpoints[0]);
     };
     let found = answer?.count;
     if found < plan.keys as i64 {
         eprintln!(
-            "note: {found} of {} keys are there, and reads of the others find nothing; --fill writes them",
+            "note: {found} of {} keys exist, so some reads find nothing; use --fill to write them",
             plan.keys
         );
     }

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 
-use crate::ctl::target::Target;
+use synod_ctl::target::Target;
 
 /// Measure throughput, latency and resource usage of an etcd endpoint
 #[derive(Args)]

@@ -15,17 +15,17 @@ use super::compare::machine;
 
 #[derive(Args)]
 pub(super) struct Options {
-    /// An etcd program to measure as well
+    /// An etcd executable to measure
     #[arg(long, value_name = "PROGRAM")]
     etcd: Vec<PathBuf>,
-    /// The program redis-server
+    /// The redis-server executable
     #[arg(long, value_name = "PROGRAM")]
     redis: Option<PathBuf>,
-    /// The program nats-server
+    /// The nats-server executable
     #[arg(long, value_name = "PROGRAM")]
     nats: Option<PathBuf>,
-    /// The folder with ZooKeeper's jars (lib/ of its release); needs java
-    #[arg(long, value_name = "FOLDER")]
+    /// The directory with ZooKeeper's jars (lib/ of its release); needs java
+    #[arg(long, value_name = "DIR")]
     zookeeper: Option<PathBuf>,
     /// Number of clients, each with a connection and one request at a time
     #[arg(long, default_value_t = 100)]
@@ -36,22 +36,22 @@ pub(super) struct Options {
     /// Duration of each measurement, in seconds
     #[arg(long, default_value_t = 4.0)]
     seconds: f64,
-    /// How often all stores are measured, in turn; the table has the medians
+    /// Number of times to measure each store; the table shows the medians
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Folder for the stores' data; use a real disk, or syncs cost nothing
+    /// Directory for the stores' data; use a real disk, or syncs cost nothing
     #[arg(long, default_value = "target/bench")]
     data_dir: PathBuf,
-    /// Write the table to a file, too
+    /// Also write the table to this file
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
 }
 
 pub(super) async fn run(options: &Options) -> Result<ExitCode> {
-    ensure!((1..=10_000).contains(&options.clients), "--clients is 1 to 10000");
-    ensure!((1..=1 << 20).contains(&options.value_bytes), "--value-bytes is 1 to 1048576");
-    ensure!((0.1..=3600.0).contains(&options.seconds), "--seconds is 0.1 to 3600");
-    ensure!((1..=100).contains(&options.rounds), "--rounds is 1 to 100");
+    ensure!((1..=10_000).contains(&options.clients), "--clients must be 1 to 10000");
+    ensure!((1..=1 << 20).contains(&options.value_bytes), "--value-bytes must be 1 to 1048576");
+    ensure!((0.1..=3600.0).contains(&options.seconds), "--seconds must be 0.1 to 3600");
+    ensure!((1..=100).contains(&options.rounds), "--rounds must be 1 to 100");
     let mut stores = vec![Store::Etcd(Contender::synod()?)];
     for program in &options.etcd {
         stores.push(Store::Etcd(Contender::etcd(program)?));
@@ -80,13 +80,13 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
 
 fn table(stores: &[Store], names: &[String], measured: &[Vec<[Load; 2]>], options: &Options) -> String {
     let mut out = format!(
-        "{} clients with one request each, values of {} bytes, {} s a measurement, {} rounds in turn; medians, rates with \
+        "{} clients with one request each, values of {} bytes, {} s per measurement, {} rounds in turn; medians, rates with \
          their range.\n\n",
         options.clients, options.value_bytes, options.seconds, options.rounds
     );
     for (at, what) in ["puts", "gets"].into_iter().enumerate() {
         let _ =
-            writeln!(out, "| {what} | a second | range | CPU us for each | p50 ms | p99 ms | longest ms |");
+            writeln!(out, "| {what} | per second | range | CPU us per request | p50 ms | p99 ms | longest ms |");
         out.push_str("|---|---:|---:|---:|---:|---:|---:|\n");
         for (name, rounds) in names.iter().zip(measured) {
             let loads: Vec<&Load> = rounds.iter().map(|round| &round[at]).collect();
@@ -112,7 +112,7 @@ fn table(stores: &[Store], names: &[String], measured: &[Vec<[Load; 2]>], option
         }
         out.push('\n');
     }
-    out.push_str("What an answer promises:\n\n");
+    out.push_str("Guarantees of a response:\n\n");
     for (name, store) in names.iter().zip(stores) {
         let _ = writeln!(out, "- {name}: {}", store.promise());
     }

@@ -10,7 +10,7 @@ use synod_load::watch::{self, Puts, WatchPlan};
 
 use super::flags::{Common, addresses};
 use super::monitor::Monitor;
-use crate::ctl::target::Target;
+use synod_ctl::target::Target;
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -19,7 +19,7 @@ pub(super) struct Options {
     /// Number of watchers, each with its own stream
     #[arg(long, default_value_t = 1000)]
     watchers: usize,
-    /// Puts per second in an open loop, with latency from the intended start; one after the other if not given
+    /// Puts per second in an open loop, with latency from the intended start; one at a time if not given
     #[arg(long)]
     rate: Option<f64>,
     /// Length of a value, in bytes; at least 20, because it contains the time of the put

@@ -37,14 +37,14 @@ pub struct Common {
     /// [default: a fifth of the time limit, at most 10]
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Faults")]
     pub nemesis_interval: Option<Duration>,
-    /// Inject exactly these faults instead of drawing them, for example partition:halves@2+5,kill@8+1:ack
+    /// Inject exactly these faults instead of random ones, for example partition:halves@2+5,kill@8+1:ack
     #[arg(long, value_name = "FAULTS", help_heading = "Faults")]
     pub schedule: Option<Schedule>,
 
     /// Seed of the faults and the requests [default: random]
     #[arg(long, value_name = "N", help_heading = "Runs")]
     pub seed: Option<u64>,
-    /// Run this many consecutive seeds, side by side
+    /// Run this many consecutive seeds in parallel
     #[arg(long, value_name = "N", value_parser = count::<1_000_000>, help_heading = "Runs")]
     pub seeds: Option<usize>,
     /// Run this many consecutive seeds, one after another

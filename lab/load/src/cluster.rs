@@ -12,10 +12,10 @@ use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_client::tls;
 use synod_tls::client::ClientFiles;
 use synod_tls::{Rules, made};
 use tempfile::TempDir;
-use synod_client::tls;
 
 use crate::connect::call;
 use crate::process::{Usage, usage};
@@ -49,7 +49,7 @@ impl Contender {
     /// # Errors
     /// If the system does not tell its path.
     pub fn synod() -> Result<Contender> {
-        let program = std::env::current_exe().context("which program is this?")?;
+        let program = std::env::current_exe().context("cannot find this program's executable")?;
         let version = env!("CARGO_PKG_VERSION");
         Ok(Contender {
             name: format!("synod {version}"),
@@ -81,7 +81,9 @@ impl Contender {
             .with_context(|| format!("cannot run {}", program.display()))?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
-        let Some(version) = version else { bail!("{} does not say that it is etcd", program.display()) };
+        let Some(version) = version else {
+            bail!("{} is not etcd, according to its --version", program.display())
+        };
         Ok(Contender {
             name: format!("etcd {}", version.trim()),
             program: program.to_owned(),
@@ -93,9 +95,9 @@ impl Contender {
     }
 }
 
-/// A running cluster; dropping it stops its processes and deletes its folder.
+/// A running cluster; dropping it stops its processes and deletes its directory.
 pub struct Cluster {
-    folder: TempDir,
+    directory: TempDir,
     members: Vec<Member>,
 }
 
@@ -137,19 +139,19 @@ impl Member {
     }
 }
 
-/// Creates each member's folder, with its secret key and all public keys.
+/// Creates each member's directory, with its secret key and all public keys.
 ///
 /// # Errors
 /// If the program's `keygen` fails, or the files cannot be written.
-pub fn make_keys(contender: &Contender, names: &[String], folder: &Path) -> Result<()> {
-    let made = folder.join("keys");
+pub fn make_keys(contender: &Contender, names: &[String], directory: &Path) -> Result<()> {
+    let made = directory.join("keys");
     let keygen = Command::new(&contender.program).arg("keygen").args(names).arg("--into").arg(&made).output();
     let keygen = keygen.with_context(|| format!("cannot run {}", contender.program.display()))?;
     if !keygen.status.success() {
-        bail!("no keys: {}", String::from_utf8_lossy(&keygen.stderr));
+        bail!("cannot generate keys: {}", String::from_utf8_lossy(&keygen.stderr));
     }
     for name in names {
-        let own = folder.join(name);
+        let own = directory.join(name);
         fs::DirBuilder::new().mode(0o700).create(&own)?;
         fs::copy(made.join(format!("{name}.key")), own.join("pbft.key"))?;
         fs::copy(made.join("pbft.keys"), own.join("pbft.keys"))?;
@@ -158,8 +160,8 @@ pub fn make_keys(contender: &Contender, names: &[String], folder: &Path) -> Resu
 }
 
 /// Makes a certificate for the members' client ports; returns the flags for it. Members trust one another unseen.
-fn make_certificate(folder: &Path) -> Result<Vec<String>> {
-    let (certificate, key) = made::certificate(&folder.join("tls"), &["127.0.0.1".to_owned()], 1)?;
+fn make_certificate(directory: &Path) -> Result<Vec<String>> {
+    let (certificate, key) = made::certificate(&directory.join("tls"), &["127.0.0.1".to_owned()], 1)?;
     Ok(vec![
         format!("--cert-file={}", certificate.display()),
         format!("--key-file={}", key.display()),
@@ -168,16 +170,16 @@ fn make_certificate(folder: &Path) -> Result<Vec<String>> {
 }
 
 impl Cluster {
-    /// Starts `count` members with their data below `folder`, which should be on a real disk for realistic syncs, and
+    /// Starts `count` members with their data below `directory`, which should be on a real disk for realistic syncs, and
     /// waits until all serve.
     ///
     /// # Errors
     /// If they cannot be started, or do not serve within two minutes.
-    pub async fn start(contender: &Contender, count: usize, folder: &Path) -> Result<Cluster> {
-        fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    pub async fn start(contender: &Contender, count: usize, directory: &Path) -> Result<Cluster> {
+        fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
         // Flushes the writes of an earlier cluster, so that they do not slow down this one.
         rustix::fs::sync();
-        let folder = tempfile::Builder::new().prefix("bench-").tempdir_in(folder)?;
+        let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(directory)?;
         let held: Vec<TcpListener> =
             (0..2 * count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
         let ports: Vec<u16> = held
@@ -188,14 +190,14 @@ impl Cluster {
         let scheme = if contender.has_tls { "https" } else { "http" };
         let list: Vec<String> =
             (0..count).map(|i| format!("m{i}={scheme}://127.0.0.1:{}", ports[2 * i + 1])).collect();
-        let tls_flags = if contender.has_tls { make_certificate(folder.path())? } else { Vec::new() };
+        let tls_flags = if contender.has_tls { make_certificate(directory.path())? } else { Vec::new() };
         let members = (0..count).map(|i| {
             let (client, peer) = (ports[2 * i], ports[2 * i + 1]);
             let mut command = vec![contender.program.to_string_lossy().into_owned()];
             command.extend(contender.subcommand.map(str::to_owned));
             command.extend([
                 format!("--name=m{i}"),
-                format!("--data-dir={}", folder.path().join(format!("m{i}")).display()),
+                format!("--data-dir={}", directory.path().join(format!("m{i}")).display()),
                 format!("--listen-client-urls={scheme}://127.0.0.1:{client}"),
                 format!("--advertise-client-urls={scheme}://127.0.0.1:{client}"),
                 format!("--listen-peer-urls={scheme}://127.0.0.1:{peer}"),
@@ -215,9 +217,9 @@ impl Cluster {
         }
         if contender.needs_keys {
             let names: Vec<String> = (0..count).map(|i| format!("m{i}")).collect();
-            make_keys(contender, &names, folder.path())?;
+            make_keys(contender, &names, directory.path())?;
         }
-        let mut cluster = Cluster { folder, members };
+        let mut cluster = Cluster { directory, members };
         for at in 0..count {
             cluster.start_member(at)?;
         }
@@ -230,7 +232,7 @@ impl Cluster {
     /// # Errors
     /// If it cannot be started.
     pub fn start_member(&mut self, at: usize) -> Result<()> {
-        let log = self.folder.path().join(format!("m{at}.log"));
+        let log = self.directory.path().join(format!("m{at}.log"));
         self.members[at].start(&log)
     }
 
@@ -271,9 +273,9 @@ impl Cluster {
         self.members.iter().map(|member| member.client).collect()
     }
 
-    /// The folder with the members' data.
-    pub(crate) fn folder(&self) -> &Path {
-        self.folder.path()
+    /// The directory with the members' data.
+    pub(crate) fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// The ids of the running processes.
@@ -307,7 +309,7 @@ impl Cluster {
                 Err(error) => last = Some(error),
             }
         }
-        Err(last.unwrap_or_else(|| anyhow::anyhow!("no member leads")))
+        Err(last.unwrap_or_else(|| anyhow::anyhow!("the cluster has no leader")))
     }
 
     /// Waits until every running member has completed a put.
@@ -320,11 +322,11 @@ impl Cluster {
         for (at, member) in self.members.iter().enumerate().filter(|(_, member)| member.child.is_some()) {
             while let Err(error) = call::<pb::PutResponse>(member.client, Method::Put, &put).await {
                 if Instant::now() > deadline {
-                    let log = fs::read_to_string(self.folder.path().join(format!("m{at}.log")));
+                    let log = fs::read_to_string(self.directory.path().join(format!("m{at}.log")));
                     let log = log.unwrap_or_default();
                     let tail: Vec<&str> = log.lines().rev().take(5).collect();
                     let tail: Vec<&str> = tail.into_iter().rev().collect();
-                    bail!("member {at} does not serve ({error:#}); its log ends:\n{}", tail.join("\n"));
+                    bail!("member {at} is not ready ({error:#}); its log ends:\n{}", tail.join("\n"));
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }

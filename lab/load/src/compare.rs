@@ -28,8 +28,8 @@ pub struct Options {
     pub turns: usize,
     /// The duration of each measurement.
     pub measure: Duration,
-    /// The folder for the clusters' data.
-    pub folder: PathBuf,
+    /// The directory for the clusters' data.
+    pub directory: PathBuf,
     /// Only experiments whose names begin with one of these.
     pub only: Vec<String>,
     /// Whether free memory is written to before each experiment, for all servers alike.
@@ -76,7 +76,7 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
                     let kept = clusters[at].take().filter(|_| !row.needs_new_cluster());
                     let mut cluster = match kept {
                         Some(cluster) => cluster,
-                        None => start(&options.contenders[at], row, &options.folder).await?,
+                        None => start(&options.contenders[at], row, &options.directory).await?,
                     };
                     match take_turn(&mut cluster, row, options, pauses, best_etcd_put).await {
                         Ok(figures) => {
@@ -134,11 +134,11 @@ async fn take_turn(
 }
 
 /// A new cluster of the kind that a row needs.
-async fn start(contender: &Contender, row: &Row, folder: &Path) -> Result<Cluster> {
+async fn start(contender: &Contender, row: &Row, directory: &Path) -> Result<Cluster> {
     // The memory of the cluster before this one is given back meanwhile, and not in a measurement.
     let given_back = tokio::time::sleep(memory::GIVING_BACK);
     let contender = Contender { has_tls: row.has_tls, ..contender.clone() };
-    let cluster = Cluster::start(&contender, row.members, folder).await?;
+    let cluster = Cluster::start(&contender, row.members, directory).await?;
     given_back.await;
     Ok(cluster)
 }

@@ -23,9 +23,9 @@ struct TimedSync {
 }
 
 impl DiskProbe {
-    /// Starts on the disk of `folder`, with a file that has no name.
-    pub(crate) fn start(folder: &Path) -> io::Result<DiskProbe> {
-        let file = tempfile::tempfile_in(folder)?;
+    /// Starts on the disk of `directory`, with a file that has no name.
+    pub(crate) fn start(directory: &Path) -> io::Result<DiskProbe> {
+        let file = tempfile::tempfile_in(directory)?;
         let (stop, stopped) = mpsc::channel();
         let thread = thread::Builder::new().name("disk-probe".to_owned()).spawn(move || {
             let mut syncs = vec![sync(&file)?];
@@ -40,7 +40,7 @@ impl DiskProbe {
     /// Ends the probe; returns the longest sync that ended after `since`.
     pub(crate) fn longest(self, since: Instant) -> io::Result<Duration> {
         drop(self.stop);
-        let syncs = self.thread.join().map_err(|_| io::Error::other("the disk's probe panicked"))??;
+        let syncs = self.thread.join().map_err(|_| io::Error::other("the disk probe panicked"))??;
         Ok(syncs.iter().filter(|sync| sync.ended > since).map(|sync| sync.took).max().unwrap_or_default())
     }
 }
@@ -59,11 +59,11 @@ mod tests {
     /// Only syncs after the given moment count, and the probe leaves no file.
     #[test]
     fn earlier_syncs_do_not_count() -> io::Result<()> {
-        let (folder, before) = (tempfile::tempdir()?, Instant::now());
-        let longest = |since| DiskProbe::start(folder.path())?.longest(since);
+        let (directory, before) = (tempfile::tempdir()?, Instant::now());
+        let longest = |since| DiskProbe::start(directory.path())?.longest(since);
         assert!(longest(before)? > Duration::ZERO);
         assert_eq!(longest(before + Duration::from_secs(86_400))?, Duration::ZERO);
-        assert_eq!(folder.path().read_dir()?.count(), 0);
+        assert_eq!(directory.path().read_dir()?.count(), 0);
         Ok(())
     }
 }

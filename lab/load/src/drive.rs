@@ -377,7 +377,7 @@ impl Run {
     /// Starts the requests that are due, as far as streams are available.
     fn begin(&mut self, connection: &mut Connection, now: Instant, context: &mut Context<'_>) -> Result<()> {
         if connection.wire.is_used_up() && connection.wire.under_way() == 0 {
-            bail!("all numbers of streams are used up");
+            bail!("the connection ran out of stream IDs");
         }
         let (start, workload, history) = (self.start, &mut self.workload, &mut self.history);
         let mut next = |moment: Instant| {
@@ -474,7 +474,7 @@ impl Run {
         }
         for token in connection.wire.tokens() {
             if self.start + Duration::from_nanos(token) >= self.shared.begin {
-                self.measured.borrow_mut().meter.badly("no answer within ten seconds after the end");
+                self.measured.borrow_mut().meter.badly("no response within ten seconds of the end");
             }
         }
     }

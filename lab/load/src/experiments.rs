@@ -19,7 +19,7 @@ use crate::plan::{End, Kind, Pace, Plan};
 use crate::process::{forget_peak, usage};
 use crate::report::Report;
 use crate::results::{Better, Figure};
-use crate::rows::{Experiment, Row, WITH_BY_WITHOUT};
+use crate::rows::{Experiment, Row};
 use crate::units::micros;
 use crate::watch::{self, Puts, WatchPlan};
 
@@ -98,7 +98,7 @@ pub(crate) async fn experiment(
                 figure("p99", "us", Better::Less, micros(quiet.outcome.meter.percentile(99.0))),
                 figure("p99.9", "us", Better::Less, tail(&quiet)),
                 figure("p99.9 with a snapshot", "us", Better::Less, tail(&busy)),
-                figure(WITH_BY_WITHOUT, "x", Better::Less, tail(&busy) / tail(&quiet).max(1.0)),
+                figure("with by without", "x", Better::Less, tail(&busy) / tail(&quiet).max(1.0)),
             ])
         }
         Experiment::Keys(keys) => with_keys(cluster, keys).await,
@@ -230,7 +230,7 @@ async fn beside_a_greedy_client(
     settle(cluster).await?;
     plan.pace = Pace::Open { rate: GREEDY_RATE };
     let before = cluster.usage()?.cpu;
-    let probe = DiskProbe::start(cluster.folder())?;
+    let probe = DiskProbe::start(cluster.directory())?;
     let reader = greedy::Reader::start(leader, form, GREEDY_KEYS)?;
     let report = measured(cluster, &plan).await;
     let sync = report
@@ -271,7 +271,11 @@ async fn with_keys(cluster: &mut Cluster, keys: u64) -> Result<Vec<Figure>> {
         let started = Instant::now();
         let answer: pb::RangeResponse = call(endpoint, Method::Range, &request).await?;
         times.push(started.elapsed());
-        anyhow::ensure!(answer.kvs.len() as u64 == keys.min(100_000), "{} keys came", answer.kvs.len());
+        anyhow::ensure!(
+            answer.kvs.len() as u64 == keys.min(100_000),
+            "the range returned {} keys",
+            answer.kvs.len()
+        );
     }
     times.sort_unstable();
     let after = usage(&pid).map_err(|why| anyhow::anyhow!(why))?.resident_peak;
@@ -284,7 +288,7 @@ async fn with_keys(cluster: &mut Cluster, keys: u64) -> Result<Vec<Figure>> {
     while call::<pb::PutResponse>(endpoint, Method::Put, &put).await.is_err() {
         anyhow::ensure!(
             started.elapsed() < Duration::from_secs(180),
-            "no write three minutes after the restart"
+            "no write succeeded within three minutes of the restart"
         );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

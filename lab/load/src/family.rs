@@ -3,8 +3,7 @@
 //! Requests go to the leader, or to the first member in a protocol without one. Each column therefore means the same in
 //! every row: the service that clients of one member get, and the resources that all members use.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -12,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_net::{PeerSecurity, http};
 
 use crate::cluster::{Cluster, Contender};
 use crate::connect::call;
@@ -50,10 +50,10 @@ pub struct Figures {
 pub async fn figures(
     contender: &Contender,
     members: usize,
-    folder: &Path,
+    directory: &Path,
     measure: Duration,
 ) -> Result<Figures> {
-    let mut cluster = Cluster::start(contender, members, folder).await?;
+    let mut cluster = Cluster::start(contender, members, directory).await?;
     let asked = asked(&cluster).await;
     let started = Instant::now();
     let put = pb::PutRequest { key: "first".into(), ..pb::PutRequest::default() };
@@ -70,9 +70,9 @@ pub async fn figures(
     };
     let many = measured(&cluster, &closed(20, 50)).await?;
     let plan = closed(1, 1);
-    let before = spent(&cluster)?;
+    let before = spent(&cluster).await?;
     let alone = measured(&cluster, &plan).await?;
-    let after = spent(&cluster)?;
+    let after = spent(&cluster).await?;
     // The warm-up is included in both numerator and denominator: it has the same rate as the measured part.
     let puts = alone.rate() * (plan.warmup + measure).as_secs_f64();
     let each = |name: fn(&Spent) -> f64| (name(&after) - name(&before)) / puts.max(1.0);
@@ -106,7 +106,7 @@ async fn recovery(cluster: &mut Cluster) -> Result<Duration> {
         cluster.kill(dead);
         let killed = Instant::now();
         let recovered = tokio::time::timeout(RECOVERY_MAX, first_answer(&survivors)).await.is_ok();
-        ensure!(recovered, "no survivor answered a put within {RECOVERY_MAX:?}");
+        ensure!(recovered, "no surviving member answered a put within {RECOVERY_MAX:?}");
         times.push(killed.elapsed());
         cluster.start_member(dead)?;
         cluster.wait_until_served().await?;
@@ -140,10 +140,11 @@ struct Spent {
     syncs: f64,
 }
 
-fn spent(cluster: &Cluster) -> Result<Spent> {
+async fn spent(cluster: &Cluster) -> Result<Spent> {
     let mut spent = Spent { bytes: 0.0, syncs: 0.0 };
     for endpoint in cluster.endpoints() {
-        let page = metrics(endpoint).with_context(|| format!("the metrics of {endpoint}"))?;
+        let page =
+            metrics(endpoint).await.with_context(|| format!("cannot read the metrics of {endpoint}"))?;
         let sum = |name: &str| -> f64 {
             let lines = page.lines().filter(|line| line.starts_with(name));
             lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
@@ -154,10 +155,8 @@ fn spent(cluster: &Cluster) -> Result<Spent> {
     Ok(spent)
 }
 
-fn metrics(endpoint: SocketAddr) -> Result<String> {
-    let mut stream = TcpStream::connect(endpoint)?;
-    write!(stream, "GET /metrics HTTP/1.1\r\nHost: {endpoint}\r\nConnection: close\r\n\r\n")?;
-    let mut page = String::new();
-    stream.read_to_string(&mut page)?;
-    Ok(page)
+async fn metrics(endpoint: SocketAddr) -> Result<String> {
+    let (status, page) = http::get(&endpoint.into(), "/metrics", &PeerSecurity::default()).await?;
+    ensure!(status == 200, "HTTP status {status}");
+    Ok(String::from_utf8_lossy(&page).into_owned())
 }

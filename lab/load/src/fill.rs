@@ -75,7 +75,7 @@ pub async fn fill_with(
                         }
                     });
                     if let Some(why) = failed.take() {
-                        return Poll::Ready(Err(anyhow!("filling the store: {why}")));
+                        return Poll::Ready(Err(anyhow!("cannot fill the store: {why}")));
                     }
                     match read {
                         Err(error) => return Poll::Ready(Err(error)),
@@ -97,7 +97,7 @@ pub async fn fill_with(
                     Ok(None) => return Ok(()),
                     Ok(Some(ended)) => ended??,
                     Err(_) if answered.load(Relaxed) > before => before = answered.load(Relaxed),
-                    Err(_) => bail!("filling the store: {endpoint} has said nothing for {SILENCE_MAX:?}"),
+                    Err(_) => bail!("cannot fill the store: no response from {endpoint} for {SILENCE_MAX:?}"),
                 }
             }
         })

@@ -1,7 +1,6 @@
 //! A client that reads all keys again and again, to see how long the others wait.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
@@ -11,8 +10,13 @@ use anyhow::{Result, anyhow, ensure};
 use bytes::Bytes;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_net::PeerSecurity;
+use synod_net::http::{Connection, Request};
 
 use crate::connect::call;
+
+/// The timeout of one read of all keys as JSON.
+const READ_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How the client reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +45,7 @@ impl Reader {
             while !stop.load(Ordering::Relaxed) {
                 match form {
                     Form::Grpc => runtime.block_on(by_grpc(endpoint))?,
-                    Form::Json => as_json(endpoint)?,
+                    Form::Json => runtime.block_on(as_json(endpoint))?,
                 }
                 read += keys;
             }
@@ -65,26 +69,11 @@ async fn by_grpc(endpoint: SocketAddr) -> Result<()> {
     call::<()>(endpoint, Method::Range, &request).await
 }
 
-fn as_json(endpoint: SocketAddr) -> Result<()> {
-    let mut stream = TcpStream::connect(endpoint)?;
-    let body = r#"{"key":"AA==","range_end":"AA=="}"#;
-    let length = body.len();
-    write!(
-        stream,
-        "POST /v3/kv/range HTTP/1.1\r\nHost: {endpoint}\r\nContent-Type: application/json\r\n\
-         Content-Length: {length}\r\nConnection: close\r\n\r\n{body}"
-    )?;
-    let mut piece = vec![0; 1 << 18];
-    let mut first = true;
-    loop {
-        let length = stream.read(&mut piece)?;
-        if first {
-            let answer = String::from_utf8_lossy(&piece[..length.min(40)]);
-            ensure!(answer.starts_with("HTTP/1.1 200"), "the gateway answered: {answer}");
-            first = false;
-        }
-        if length == 0 {
-            return Ok(());
-        }
-    }
+async fn as_json(endpoint: SocketAddr) -> Result<()> {
+    let body = Bytes::from_static(br#"{"key":"AA==","range_end":"AA=="}"#);
+    let request = Request::post("/v3/kv/range").header("content-type", "application/json").body(body)?;
+    let mut connection = Connection::open(&endpoint.into(), &PeerSecurity::default(), READ_TIMEOUT).await?;
+    let status = connection.stream(request, |_| Ok(())).await?.status();
+    ensure!(status.is_success(), "the gateway answered with HTTP status {status}");
+    Ok(())
 }

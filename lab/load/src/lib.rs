@@ -25,7 +25,7 @@
 //! | `cluster` | clusters of local processes, Synod or etcd |
 //! | `compare` | Synod and etcd in alternation |
 //! | `rows`, `experiments`, `greedy` | what is compared, and how each row is measured |
-//! | `results`, `pairs` | the figures, with ratios and goals; a ratio turn by turn, with its uncertainty |
+//! | `results`, `pairs` | the figures and their ratios; a ratio turn by turn, with its uncertainty |
 //! | `family` | the protocols compared with each other |
 //! | `stores` | other stores: ZooKeeper, NATS, Redis |
 //! | `history` | a run's history for `synod check` |

@@ -167,42 +167,43 @@ impl Plan {
         match self {
             plan if plan.endpoints.is_empty() => no("no endpoint is given".to_owned()),
             plan if !(1..=CONNECTIONS_MAX).contains(&plan.connections) => {
-                no(format!("{} connections: allowed is 1 to {CONNECTIONS_MAX}", plan.connections))
+                no(format!("{} connections: expected 1 to {CONNECTIONS_MAX}", plan.connections))
             }
             plan if !(1..=STREAMS_MAX).contains(&plan.streams) => {
-                no(format!("{} streams on each connection: allowed is 1 to {STREAMS_MAX}", plan.streams))
+                no(format!("{} streams on each connection: expected 1 to {STREAMS_MAX}", plan.streams))
             }
             plan if plan.end.requests == 0 || plan.end.after.is_zero() => {
-                no("a run without time or without requests measures nothing".to_owned())
+                no("the duration and the number of requests must be greater than 0".to_owned())
             }
-            plan if plan.keys == 0 => no("there must be one key at least".to_owned()),
+            plan if plan.keys == 0 => no("at least one key is required".to_owned()),
             plan if plan.key_bytes < digits => no(format!(
-                "{} keys need names of {digits} bytes at least, not {}",
+                "{} keys need a key length of at least {digits} bytes, not {}",
                 plan.keys, plan.key_bytes
             )),
             plan if plan.key_bytes > 1024 => {
-                no(format!("keys of {} bytes: allowed is 1024 at most", plan.key_bytes))
+                no(format!("keys of {} bytes: the limit is 1024", plan.key_bytes))
             }
             plan if plan.value_bytes > 16 << 20 => {
-                no(format!("values of {} bytes: allowed is 16777216 at most (16 MiB)", plan.value_bytes))
+                no(format!("values of {} bytes: the limit is 16777216 (16 MiB)", plan.value_bytes))
             }
             plan if plan.value_lengths().is_empty() => {
-                no(format!("values of {:?} bytes: the shortest comes first", plan.value_lengths()))
+                no(format!("values of {:?} bytes: the minimum must come first", plan.value_lengths()))
             }
-            Plan { history: Some(_), kind, .. } if !kind.is_recordable() => {
-                no(format!("a history of {}: allowed is put, get, get-serializable and mixed", kind.name()))
-            }
+            Plan { history: Some(_), kind, .. } if !kind.is_recordable() => no(format!(
+                "cannot record a history of {}; use put, get, get-serializable or mixed",
+                kind.name()
+            )),
             Plan { kind: Kind::Range { limit }, .. } if !(1..=LIMIT_MAX).contains(limit) => {
-                no(format!("{limit} keys in an answer: allowed is 1 to {LIMIT_MAX}"))
+                no(format!("{limit} keys per response: expected 1 to {LIMIT_MAX}"))
             }
             Plan { choice: Choice::Hot(hot), keys, .. } if !(1..=*keys).contains(hot) => {
-                no(format!("{hot} hot keys: allowed is 1 to {keys}, as many as there are"))
+                no(format!("{hot} hot keys: expected 1 to {keys}, the number of keys"))
             }
             Plan { pace: Pace::Open { rate }, .. } if !(0.1..=1e7).contains(rate) => {
-                no(format!("a rate of {rate} a second is not between 0.1 and 10,000,000"))
+                no(format!("a rate of {rate} per second is not between 0.1 and 10,000,000"))
             }
             Plan { kind: Kind::Mixed { reads }, .. } if *reads > 100 => {
-                no(format!("{reads} % of reads: allowed is 0 to 100"))
+                no(format!("{reads} % of reads: expected 0 to 100"))
             }
             Plan { choice: Choice::Zipf(s), .. } if !(0.01..=5.0).contains(s) => {
                 no(format!("an exponent of {s} is not between 0.01 and 5"))
@@ -227,13 +228,13 @@ mod tests {
             plan.check().unwrap_err()
         };
         assert!(wrong(|plan| plan.endpoints.clear()).contains("endpoint"));
-        assert!(wrong(|plan| plan.streams = 0).contains("allowed is 1 to 100000"));
-        assert!(wrong(|plan| plan.connections = usize::MAX).contains("allowed is 1 to 50000"));
+        assert!(wrong(|plan| plan.streams = 0).contains("expected 1 to 100000"));
+        assert!(wrong(|plan| plan.connections = usize::MAX).contains("expected 1 to 50000"));
         assert!(wrong(|plan| plan.end.requests = 0).contains("without requests"));
         assert!(wrong(|plan| plan.end.after = Duration::ZERO).contains("without time"));
         assert!(wrong(|plan| plan.value_bytes_min = Some(257)).contains("257..=256"));
-        assert!(wrong(|plan| plan.kind = Kind::Range { limit: 0 }).contains("allowed is 1 to"));
-        assert!(wrong(|plan| plan.choice = Choice::Hot(0)).contains("allowed is 1 to 10000"));
+        assert!(wrong(|plan| plan.kind = Kind::Range { limit: 0 }).contains("expected 1 to"));
+        assert!(wrong(|plan| plan.choice = Choice::Hot(0)).contains("expected 1 to 10000"));
         assert!(wrong(|plan| plan.key_bytes = 4).contains("5 bytes"));
         assert!(wrong(|plan| plan.pace = Pace::Open { rate: f64::NAN }).contains("rate"));
         assert!(wrong(|plan| plan.kind = Kind::Mixed { reads: 101 }).contains("101"));

@@ -1,4 +1,4 @@
-//! Resource usage of processes, as reported by the kernel.
+//! Resource usage of processes, from Linux's `/proc`. On other systems these functions return an error.
 
 use std::fs;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub fn usage(pids: &[u32]) -> Result<Usage, String> {
     for pid in pids {
         let read = |file: &str| {
             fs::read_to_string(format!("/proc/{pid}/{file}"))
-                .map_err(|error| format!("process {pid} cannot be looked at: {error}"))
+                .map_err(|error| format!("cannot read /proc/{pid}/{file}: {error}"))
         };
         let stat = read("stat")?;
         // The name is in parentheses and may contain any character; the fields follow.
@@ -54,10 +54,10 @@ pub fn usage(pids: &[u32]) -> Result<Usage, String> {
 pub fn forget_peak(pid: u32) -> Result<(), String> {
     // 5 resets the peak: proc_pid_clear_refs(5).
     fs::write(format!("/proc/{pid}/clear_refs"), "5")
-        .map_err(|error| format!("the peak of process {pid} cannot be forgotten: {error}"))
+        .map_err(|error| format!("cannot reset the peak memory of process {pid}: {error}"))
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 

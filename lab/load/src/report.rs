@@ -60,7 +60,7 @@ fn failures(out: &mut String, things: &str, meter: &Meter, connections: &BTreeMa
 
 fn costs(out: &mut String, used: Option<Usage>, count: u64) {
     let Some((used, cpu)) = used.zip(cpu_for_each(used, count)) else { return };
-    let _ = write!(out, "  servers: {} of CPU for each", short(cpu));
+    let _ = write!(out, "  servers: {} of CPU time each", short(cpu));
     // A process that has ended has no resident memory.
     let _ = match used.resident >> 20 {
         0 => writeln!(out),
@@ -77,7 +77,7 @@ fn tiles(rate: f64, meter: &Meter, cpu: Option<Duration>) -> Vec<(String, &'stat
         }
         tiles.push((short(Duration::from_nanos(meter.latencies.max())), "longest"));
     }
-    tiles.extend(cpu.map(|cpu| (short(cpu), "server CPU for each")));
+    tiles.extend(cpu.map(|cpu| (short(cpu), "server CPU time each")));
     if meter.dropped > 0 {
         tiles.push((meter.dropped.to_string(), "dropped"));
     }
@@ -117,7 +117,7 @@ impl Report {
         };
         let choice = match plan.choice {
             Choice::Uniform => String::new(),
-            Choice::Sequential => " in turn".to_owned(),
+            Choice::Sequential => " in sequence".to_owned(),
             Choice::Zipf(exponent) => format!(" by Zipf's law (s = {exponent})"),
             Choice::Hot(keys) => format!(", {keys} of them hot"),
         };
@@ -149,7 +149,7 @@ impl Report {
             let share = meter.dropped as f64 / all as f64 * 100.0;
             let _ = writeln!(
                 out,
-                "  dropped: {} ({share:.1} %) whose time came, and that never began for want of a free stream",
+                "  dropped: {} ({share:.1} %) were due but never started, because no stream was free",
                 meter.dropped
             );
         }
@@ -160,11 +160,15 @@ impl Report {
             let (count, longest) = (waiting.count, short(waiting.longest));
             let _ = writeln!(
                 out,
-                "  without an answer at the end: {count}, one for {longest}; the latencies are without them"
+                "  pending at the end: {count}, the oldest for {longest}; not included in the latencies"
             );
         }
         if plan.end.requests != u64::MAX && meter.succeeded() + meter.failed() < plan.end.requests {
-            let _ = writeln!(out, "  the time was over before all {} requests", plan.end.requests);
+            let _ = writeln!(
+                out,
+                "  the time limit was reached before all {} requests were sent",
+                plan.end.requests
+            );
         }
         out
     }
@@ -257,8 +261,8 @@ impl WatchReport {
 
     fn about(&self) -> String {
         let plan = &self.plan;
-        let pace = plan.puts.rate.map_or("one put after the other".to_owned(), |rate| {
-            format!("open loop at {} puts a second", each_second(rate).trim_end_matches("/s"))
+        let pace = plan.puts.rate.map_or("one put at a time".to_owned(), |rate| {
+            format!("open loop at {} puts per second", each_second(rate).trim_end_matches("/s"))
         });
         let connections = plan.connections.min(plan.watchers);
         format!(
@@ -285,11 +289,7 @@ impl WatchReport {
         latencies(&mut out, "delivery", meter);
         costs(&mut out, self.used, meter.succeeded());
         if meter.dropped > 0 {
-            let _ = writeln!(
-                out,
-                "  dropped: {} puts whose time came while too many had no answer",
-                meter.dropped
-            );
+            let _ = writeln!(out, "  dropped: {} puts were due while too many were pending", meter.dropped);
         }
         failures(&mut out, " puts", meter, &outcome.refused);
         if let Some(why) = &outcome.cut {

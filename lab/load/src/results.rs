@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::OTHER_BUILD;
 use crate::pairs::{Pairs, median};
-use crate::rows::{WITH_BY_WITHOUT, goal};
+use crate::rows::label;
 
 /// The direction in which a figure is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +80,7 @@ impl Results {
         (1..self.contenders.len()).filter(|at| self.is_build(*at))
     }
 
-    /// The ratio to the best etcd, which the goals are about; without an etcd, to the best other build.
+    /// The ratio to the best etcd; without an etcd, to the best other build.
     fn ratio(&self, figure: &Measured) -> f64 {
         figure.ratio(|at| !self.has_etcd() || !self.is_build(at))
     }
@@ -90,22 +90,17 @@ impl Results {
         (1..self.contenders.len()).any(|at| !self.is_build(at))
     }
 
-    /// The goal of a figure's ratio; goals are about etcd.
-    fn goal(&self, row: &str, figure: &Measured) -> Option<f64> {
-        goal(row, figure.figure).filter(|_| self.has_etcd())
-    }
-
-    /// A Markdown table of medians with their range, the ratio of Synod to the best etcd, and the goal if there is one.
+    /// A Markdown table of medians with their range, and the ratio of Synod to the best etcd.
     #[must_use]
     pub fn markdown(&self) -> String {
         let mut out = String::from("| row | figure |");
         out.extend(self.contenders.iter().map(|name| format!(" {name} |")));
-        out.push_str(" ratio | goal | |\n|---|---|");
+        out.push_str(" ratio |\n|---|---|");
         self.contenders.iter().for_each(|_| out.push_str("---|"));
-        out.push_str("---|---|---|\n");
+        out.push_str("---|\n");
         for (row, measured) in &self.rows {
             for figure in measured {
-                let _ = write!(out, "| {row} | {} ({}) |", figure.figure, figure.unit);
+                let _ = write!(out, "| {row} | {} ({}) |", label(figure.figure), figure.unit);
                 for values in (0..self.contenders.len()).map(|at| figure.of(at)) {
                     let (low, high) = values
                         .iter()
@@ -119,33 +114,9 @@ impl Results {
                     };
                 }
                 let ratio = self.ratio(figure);
-                let goal = self.goal(row, figure);
-                let judged = match figure.figure {
-                    WITH_BY_WITHOUT => median(&figure.of(0)),
-                    _ => ratio,
-                };
-                let met = goal.map(|goal| match figure.better {
-                    Better::More => judged >= goal,
-                    Better::Less => judged <= goal,
-                });
-                let worse = match figure.better {
-                    Better::More => ratio < 1.0,
-                    Better::Less => ratio > 1.0,
-                };
-                let goal = goal.map_or(String::new(), |goal| match figure.better {
-                    Better::More => format!("at least {goal:.1}"),
-                    Better::Less => format!("at most {goal:.3}"),
-                });
-                let verdict = match met {
-                    _ if figure.values[0].is_empty() => "failed",
-                    Some(true) => "met",
-                    Some(false) => "missed",
-                    None if worse => "lost",
-                    None => "",
-                };
                 // No value to compare with.
                 let ratio = if ratio.is_finite() { format!("{ratio:.3}") } else { "–".to_owned() };
-                let _ = writeln!(out, " {ratio} | {goal} | {verdict} |");
+                let _ = writeln!(out, " {ratio} |");
             }
         }
         out.extend(self.builds().map(|at| self.paired_markdown(at)));
@@ -162,7 +133,7 @@ impl Results {
             format!("\n| row | figure | ratio to {name} | 95 % interval | pairs |\n|---|---|---|---|---|\n");
         for (row, measured) in &self.rows {
             for (figure, pairs) in measured.iter().filter_map(|figure| Some((figure, figure.pairs(build)?))) {
-                let _ = writeln!(out, "| {row} | {} | {} |", figure.figure, pairs.markdown());
+                let _ = writeln!(out, "| {row} | {} | {} |", label(figure.figure), pairs.markdown());
             }
         }
         out
@@ -189,7 +160,9 @@ impl Results {
                     json!({
                         "row": row, "figure": figure.figure, "unit": figure.unit, "values": by, "ratio": self.ratio(figure),
                         "ratio_to_other_builds": figure.ratio(|at| self.is_build(at)),
-                        "paired": paired, "goal": self.goal(row, figure),
+                        "paired": paired, "label": label(figure.figure),
+                        // Always null; kept for programs that read the field.
+                        "goal": null,
                     })
                 })
             })
@@ -261,15 +234,15 @@ mod tests {
             );
         }
         assert!(results.markdown().ends_with("| put | rate | 2.000 | – | 2 |\n"), "{}", results.markdown());
-        assert!(!results.markdown().contains("missed"), "the goals are about etcd");
-        assert_eq!(results.json()["rows"][0]["goal"], Value::Null);
+
+        assert_eq!(results.json()["rows"][0].get("goal"), Some(&Value::Null));
         let paired = json!({ "other: before": { "median": 2.0, "interval": null, "pairs": 2 } });
         assert_eq!(results.json()["rows"][0]["paired"], paired);
     }
 
-    /// Ratios use the best etcd in either direction; missed goals and rows with a worse result are marked.
+    /// Ratios use the best etcd in either direction; a server without values has failed.
     #[test]
-    fn ratios_and_verdicts() {
+    fn ratios_and_failures() {
         let mut results =
             Results { contenders: vec!["ours".into(), "old".into(), "new".into()], ..Results::default() };
         let figure = |name, better, value| Figure { name, unit: "/s", better, value };
@@ -288,17 +261,22 @@ mod tests {
         results.note("other", 0, 0, vec![figure("puts", Better::More, 1.0)]);
         results.note("other", 1, 0, vec![figure("puts", Better::More, 2.0)]);
         let table = results.markdown();
-        assert!(table.contains("| put | rate (/s) | 62.0 (60.0 to 90.0) | 8.0 (8.0 to 8.0) | 10.0 (10.0 to 10.0) | 6.200 | at least 15.0 | missed |"), "{table}");
-        assert!(table.contains(" 0.200 | at most 0.050 | missed |"), "{table}");
-        assert!(table.contains("| failed | 0.500 |  | lost |"), "{table}");
         assert!(
-            table.contains("| lost | errors (/s) | 0.0 (0.0 to 0.0) | 0.0 (0.0 to 0.0) | failed | – |  |  |"),
+            table.contains(
+                "| put | rate (/s) | 62.0 (60.0 to 90.0) | 8.0 (8.0 to 8.0) | 10.0 (10.0 to 10.0) | 6.200 |\n"
+            ),
+            "{table}"
+        );
+        assert!(table.contains(" 0.200 |\n"), "{table}");
+        assert!(table.contains("| failed | 0.500 |\n"), "{table}");
+        assert!(
+            table.contains("| lost | errors (/s) | 0.0 (0.0 to 0.0) | 0.0 (0.0 to 0.0) | failed | – |\n"),
             "{table}"
         );
         assert!(
-            table.contains("| theirs | puts (/s) | failed | failed | 1.5 (1.0 to 2.0) | – |  | failed |"),
+            table.contains("| theirs | puts (/s) | failed | failed | 1.5 (1.0 to 2.0) | – |\n"),
             "{table}"
         );
-        assert!(table.contains("| 6.000 | at least 6.0 | met |"), "{table}");
+        assert!(table.contains("| 6.000 |\n"), "{table}");
     }
 }

@@ -1,4 +1,4 @@
-//! The experiments of the comparison with etcd, and the goal of each figure.
+//! The experiments of the comparison with etcd.
 
 use crate::greedy::Form;
 use crate::plan::Kind;
@@ -40,38 +40,14 @@ impl Row {
     }
 }
 
-/// The goal for a figure's ratio. "with by without" is a ratio already.
-pub(crate) fn goal(row: &str, figure: &str) -> Option<f64> {
-    Some(match (row, figure) {
-        ("put", "rate") => 15.0,
-        ("put", "cpu") => 1.0 / 20.0,
-        ("get", "rate") => 10.0,
-        ("get", "cpu") => 0.25,
-        ("get-serializable", "rate") => 1.7,
-        ("get-serializable", "cpu") => 1.0 / 3.0,
-        ("put, one client", "p50") => 0.5,
-        ("get, one client", "p50") => 0.3,
-        ("put at half rate", "p99") => 0.3,
-        ("put at half rate", WITH_BY_WITHOUT) => 2.0,
-        ("1000000 keys", "resident") => 0.7,
-        ("1000000 keys", "restart") => 0.2,
-        ("1000000 keys", "range of 100000") => 1.0 / 3.0,
-        ("1000000 keys", "growth by it") => 0.25,
-        ("10000 watchers", "events") => 5.0,
-        ("10000 watchers", "p99") => 0.2,
-        ("scale: put, values of 65536", "rate") => 2.0,
-        ("scale: 100 watchers", "events") => 3.0,
-        ("tls: put" | "tls: get", "rate") => 6.0,
-        ("tls: 10000 watchers", "events") => 8.0,
-        // Both get the same requests a second.
-        ("put at half rate", "rate") => return None,
-        (_, "rate" | "events") => 2.0,
-        _ => return None,
-    })
+/// A figure's name in tables. Its key in JSON cannot change.
+pub(crate) fn label(figure: &str) -> &str {
+    match figure {
+        "with by without" => "p99.9 slowdown from a snapshot",
+        "growth by it" => "memory growth from the range",
+        other => other,
+    }
 }
-
-/// The ratio of the tail latency with a concurrent snapshot to that without.
-pub(crate) const WITH_BY_WITHOUT: &str = "with by without";
 
 /// All experiments in order; a name begins with its topic.
 pub(crate) fn rows() -> Vec<Row> {

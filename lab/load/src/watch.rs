@@ -74,25 +74,22 @@ impl WatchPlan {
     pub fn check(&self) -> Result<()> {
         ensure!(!self.endpoints.is_empty(), "no endpoint is given");
         let watchers = self.watchers;
-        ensure!(
-            (1..=WATCHERS_MAX).contains(&watchers),
-            "{watchers} watchers: allowed is 1 to {WATCHERS_MAX}"
-        );
+        ensure!((1..=WATCHERS_MAX).contains(&watchers), "{watchers} watchers: expected 1 to {WATCHERS_MAX}");
         ensure!(
             (1..=50_000).contains(&self.connections),
-            "{} connections: allowed is 1 to 50000",
+            "{} connections: expected 1 to 50000",
             self.connections
         );
-        ensure!(!self.puts.after.is_zero(), "a run without time measures nothing");
+        ensure!(!self.puts.after.is_zero(), "the duration must be greater than 0");
         if let Some(rate) = self.puts.rate {
             ensure!(
                 (0.1..=1e6).contains(&rate),
-                "a rate of {rate} a second is not between 0.1 and 1,000,000"
+                "a rate of {rate} per second is not between 0.1 and 1,000,000"
             );
         }
         ensure!(
             (VALUE_MIN..=VALUE_MAX).contains(&self.puts.value_bytes),
-            "values of {} bytes: allowed is {VALUE_MIN} (they hold the moment at which they were sent) to {VALUE_MAX}",
+            "values of {} bytes: expected {VALUE_MIN} to {VALUE_MAX} (a value contains its send time)",
             self.puts.value_bytes
         );
         Ok(())
@@ -205,7 +202,7 @@ pub async fn follow(
             if !wait(&state, CREATING_PATIENCE, &mut watching, created).await {
                 let state = state.borrow();
                 let why =
-                    state.cut.clone().unwrap_or_else(|| format!("nothing more in {CREATING_PATIENCE:?}"));
+                    state.cut.clone().unwrap_or_else(|| format!("no progress for {CREATING_PATIENCE:?}"));
                 return Err(anyhow!("{} of {} watches were created: {why}", state.created, plan.watchers));
             }
             let begin = Instant::now();
@@ -220,7 +217,7 @@ pub async fn follow(
                 let mut state = state.borrow_mut();
                 let silent = state.begun - state.puts - state.meter.failed();
                 state.cut.get_or_insert(format!(
-                    "{silent} puts had no answer {} seconds after the end",
+                    "{silent} puts had no response {} seconds after the end",
                     GRACE.as_secs()
                 ));
             }
@@ -272,7 +269,7 @@ async fn wait(
             if Instant::now() - shown > Duration::from_millis(100) {
                 shown = Instant::now();
                 if watching(progress(&state)).is_break() {
-                    state.cut.get_or_insert("it was broken off".to_owned());
+                    state.cut.get_or_insert("interrupted".to_owned());
                 }
             }
             if state.cut.is_some() || Instant::now() > deadline {
@@ -315,7 +312,7 @@ async fn listen(mut connection: Connection, watchers: usize, prefix: &str, state
                     Err(why) => refused = Some(why),
                 },
                 Received::Ended { failure, .. } => {
-                    refused = Some(failure.unwrap_or_else(|| "the server ended it".to_owned()));
+                    refused = Some(failure.unwrap_or_else(|| "the server closed the stream".to_owned()));
                 }
             })?;
             if let Some(why) = refused {
@@ -382,7 +379,7 @@ async fn write(mut connection: Connection, plan: WatchPlan, prefix: String, begi
         poll_fn(|context| put(&mut connection, &plan, &prefix, begin, &state, &mut alarm, context)).await
     };
     if let Err(error) = outcome.await {
-        state.borrow_mut().cut.get_or_insert(format!("the writer was cut off: {error:#}"));
+        state.borrow_mut().cut.get_or_insert(format!("the writer lost its connection: {error:#}"));
     }
 }
 

@@ -347,7 +347,7 @@ impl Wire {
             }
             kind::GOAWAY => {
                 let word = String::from_utf8_lossy(payload.get(8..).unwrap_or_default()).into_owned();
-                return Err(format!("the server ends the connection: {word}"));
+                return Err(format!("the server closed the connection: {word}"));
             }
             _ => {}
         }
@@ -444,7 +444,7 @@ impl Wire {
             Some(0) => None,
             Some(u32::MAX) => Some(slot.word),
             Some(code) => Some(format!("{} (gRPC code {code})", slot.word)),
-            None => Some("the answer ended without a status".to_owned()),
+            None => Some("the response ended without a status".to_owned()),
         };
         if slot.held.len() >= 5 {
             slot.held.drain(..5);

@@ -107,7 +107,7 @@ fn renew(session: &mut Session<'_>, id: i64, key: &str) {
 fn check_not_lost(session: &Session<'_>, lease: &Lease, failure: &Failure) {
     if failure.is_missing_lease() && lease.is_alive_at(session.load.history.now()) {
         session.report(&format!(
-            "was told that lease {} does not exist, less than {} s after it was granted",
+            "got \"lease not found\" for lease {}, less than {} s after it was granted",
             lease.id, lease.ttl
         ));
     }

@@ -114,7 +114,7 @@ fn check_proc() -> Result<()> {
     let socket = Socket::find(stream.local_addr()?, listener.local_addr()?);
     ensure!(
         socket.is_some_and(|socket| socket.is_open_in(std::process::id())),
-        "cannot route peers: /proc/net/tcp and /proc/PID/fd do not show this process's connections; mount /proc"
+        "cannot route peers: /proc/net/tcp and /proc/PID/fd do not show this process's connections; --cluster needs Linux with /proc mounted"
     );
     Ok(())
 }

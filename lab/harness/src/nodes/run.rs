@@ -241,7 +241,7 @@ impl<'a> Run<'a> {
                 refuse(
                     self,
                     "protocol",
-                    &format!("printed a message whose \"{field}\" is no node, client or service"),
+                    &format!("printed a message whose \"{field}\" is not a node, client or service"),
                 )
             })?;
         let (now, sender) = (self.now(), &mut self.nodes[node]);

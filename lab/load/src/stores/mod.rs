@@ -16,8 +16,8 @@ use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
-use synod_core::Rng;
 use synod_client::Client;
+use synod_core::Rng;
 
 use crate::cluster::{Cluster, Contender};
 use crate::measure::Meter;
@@ -40,7 +40,7 @@ pub enum Store {
     Redis(PathBuf),
     /// The program `nats-server`.
     Nats(PathBuf),
-    /// The folder with ZooKeeper's jars.
+    /// The directory with ZooKeeper's jars.
     ZooKeeper(PathBuf),
 }
 
@@ -78,13 +78,13 @@ impl Store {
         clients: usize,
         value_bytes: usize,
         lasts: Duration,
-        folder: &Path,
+        directory: &Path,
     ) -> Result<[Load; 2]> {
         let running = match self {
-            Store::Etcd(contender) => Running::Etcd(Cluster::start(contender, 3, folder).await?),
-            Store::Redis(program) => Running::Other(redis::start(program, folder).await?),
-            Store::Nats(program) => Running::Other(nats::start(program, folder).await?),
-            Store::ZooKeeper(jars) => Running::Other(zookeeper::start(jars, folder).await?),
+            Store::Etcd(contender) => Running::Etcd(Cluster::start(contender, 3, directory).await?),
+            Store::Redis(program) => Running::Other(redis::start(program, directory).await?),
+            Store::Nats(program) => Running::Other(nats::start(program, directory).await?),
+            Store::ZooKeeper(jars) => Running::Other(zookeeper::start(jars, directory).await?),
         };
         let (endpoints, pids) = match &running {
             Running::Etcd(cluster) => (cluster.endpoints(), cluster.pids()),
@@ -105,7 +105,7 @@ impl Store {
             let (before, began) = (used(&pids)?, Instant::now());
             let meter = run(&mut sessions, ask, &value, lasts).await?;
             let (cpu, took) = (used(&pids)? - before, began.elapsed());
-            ensure!(meter.succeeded() > 0, "no request ended within {lasts:?}");
+            ensure!(meter.succeeded() > 0, "no request completed within {lasts:?}");
             loads.push(Load { meter, cpu, took });
         }
         Ok(<[Load; 2]>::try_from(loads).unwrap_or_else(|_| unreachable!("two were measured")))

@@ -24,8 +24,8 @@ pub(super) fn version(program: &Path) -> Result<String> {
     Ok(format!("NATS {}", version.with_context(|| format!("{} is not nats-server", program.display()))?))
 }
 
-pub(super) async fn start(program: &Path, folder: &Path) -> Result<Servers> {
-    let mut servers = Servers::new(folder)?;
+pub(super) async fn start(program: &Path, directory: &Path) -> Result<Servers> {
+    let mut servers = Servers::new(directory)?;
     let ports = free_ports::<6>()?;
     let (clients, routes) = ports.split_at(3);
     let all: Vec<String> = routes.iter().map(|port| format!("nats://127.0.0.1:{port}")).collect();

@@ -18,8 +18,8 @@ pub(super) fn version(program: &Path) -> Result<String> {
     Ok(format!("Redis {}", version.with_context(|| format!("{} is not Redis", program.display()))?))
 }
 
-pub(super) async fn start(program: &Path, folder: &Path) -> Result<Servers> {
-    let mut servers = Servers::new(folder)?;
+pub(super) async fn start(program: &Path, directory: &Path) -> Result<Servers> {
+    let mut servers = Servers::new(directory)?;
     let ports = free_ports::<3>()?;
     for (member, port) in ports.into_iter().enumerate() {
         let mut command = Command::new(program);

@@ -17,12 +17,12 @@ const START_MAX: Duration = Duration::from_secs(60);
 /// How long it may take to answer while it starts, before it is asked again.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// Running members; dropping them stops the processes and deletes their folder.
+/// Running members; dropping them stops the processes and deletes their directory.
 pub(super) struct Servers {
     /// Where clients connect.
     pub(super) endpoints: Vec<SocketAddr>,
     children: Vec<Child>,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Drop for Servers {
@@ -36,25 +36,26 @@ impl Drop for Servers {
 }
 
 impl Servers {
-    /// None yet, with a new folder below `folder`.
-    pub(super) fn new(folder: &Path) -> Result<Servers> {
-        std::fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    /// None yet, with a new directory below `directory`.
+    pub(super) fn new(directory: &Path) -> Result<Servers> {
+        std::fs::create_dir_all(directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
         rustix::fs::sync();
-        let folder = tempfile::Builder::new().prefix("bench-").tempdir_in(folder)?;
-        let folder_path = folder.path().canonicalize()?;
-        (0..3).try_for_each(|member| std::fs::create_dir(folder_path.join(format!("m{member}"))))?;
-        Ok(Servers { endpoints: Vec::new(), children: Vec::new(), folder })
+        let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(directory)?;
+        let directory_path = directory.path().canonicalize()?;
+        (0..3).try_for_each(|member| std::fs::create_dir(directory_path.join(format!("m{member}"))))?;
+        Ok(Servers { endpoints: Vec::new(), children: Vec::new(), directory })
     }
 
-    /// A member's own folder, as an absolute path.
+    /// A member's own directory, as an absolute path.
     pub(super) fn own(&self, member: usize) -> Result<String> {
-        let folder = self.folder.path().canonicalize()?.join(format!("m{member}"));
-        Ok(folder.to_str().context("the folder's name is not UTF-8")?.to_owned())
+        let directory = self.directory.path().canonicalize()?.join(format!("m{member}"));
+        Ok(directory.to_str().context("the directory's name is not UTF-8")?.to_owned())
     }
 
-    /// Starts a member, whose output goes into its folder.
+    /// Starts a member, whose output goes into its directory.
     pub(super) fn start(&mut self, command: &mut Command) -> Result<()> {
-        let log = File::create(self.folder.path().join(format!("{}.log", self.children.len())))?;
+        let log = File::create(self.directory.path().join(format!("{}.log", self.children.len())))?;
         let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn();
         self.children.push(child.with_context(|| format!("cannot run {:?}", command.get_program()))?);
         Ok(())
@@ -75,11 +76,11 @@ impl Servers {
         while let Err(error) = once().await {
             let ended = self.children.iter_mut().position(|child| !matches!(child.try_wait(), Ok(None)));
             if ended.is_some() || Instant::now() > deadline {
-                let path = self.folder.path().join(format!("{}.log", ended.unwrap_or(0)));
+                let path = self.directory.path().join(format!("{}.log", ended.unwrap_or(0)));
                 let log = std::fs::read_to_string(path).unwrap_or_default();
                 let tail: Vec<&str> = log.lines().rev().take(5).collect();
                 let tail: Vec<&str> = tail.into_iter().rev().collect();
-                bail!("it does not serve ({error:#}); its log ends:\n{}", tail.join("\n"));
+                bail!("the server is not ready ({error:#}); its log ends:\n{}", tail.join("\n"));
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }

@@ -23,8 +23,8 @@ const NODE_EXISTS: i32 = -110;
 
 /// The version in the name of its jar.
 pub(super) fn version(jars: &Path) -> Result<String> {
-    let folder = std::fs::read_dir(jars).with_context(|| format!("cannot read {}", jars.display()))?;
-    let names = folder.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    let directory = std::fs::read_dir(jars).with_context(|| format!("cannot read {}", jars.display()))?;
+    let names = directory.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let version = names.filter_map(|name| {
         let version = name.strip_prefix("zookeeper-")?.strip_suffix(".jar")?;
         version.starts_with(|first: char| first.is_ascii_digit()).then(|| version.to_owned())
@@ -34,8 +34,8 @@ pub(super) fn version(jars: &Path) -> Result<String> {
     Ok(format!("ZooKeeper {version}"))
 }
 
-pub(super) async fn start(jars: &Path, folder: &Path) -> Result<Servers> {
-    let mut servers = Servers::new(folder)?;
+pub(super) async fn start(jars: &Path, directory: &Path) -> Result<Servers> {
+    let mut servers = Servers::new(directory)?;
     let ports = free_ports::<9>()?;
     let ensemble: String = (0..3)
         .map(|member| {
@@ -131,7 +131,7 @@ impl Session {
         ensure!(error == 0, "sync {key}: error {error}");
         let (error, data) = self.answer().await?;
         ensure!(error == 0, "get {key}: error {error}");
-        let length = data.first_chunk().context("an answer without data")?;
+        let length = data.first_chunk().context("the response has no data")?;
         Ok(usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0))
     }
 
@@ -152,14 +152,14 @@ impl Session {
     async fn answer(&mut self) -> Result<(i32, Vec<u8>)> {
         let mut frame = self.frame().await?;
         let error =
-            frame.get(12..16).and_then(|error| error.first_chunk()).context("an answer without a header")?;
+            frame.get(12..16).and_then(|error| error.first_chunk()).context("the response has no header")?;
         let error = i32::from_be_bytes(*error);
         Ok((error, frame.split_off(16)))
     }
 
     async fn frame(&mut self) -> Result<Vec<u8>> {
         let length = self.socket.read_u32().await? as usize;
-        ensure!(length <= 4 << 20, "an answer of {length} bytes");
+        ensure!(length <= 4 << 20, "invalid response length: {length} bytes");
         let mut frame = vec![0; length];
         self.socket.read_exact(&mut frame).await?;
         Ok(frame)

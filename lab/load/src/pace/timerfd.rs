@@ -1,4 +1,4 @@
-//! A precise timer of the kernel; the runtime's own has a resolution of a millisecond.
+//! The timer on Linux: a `timerfd`.
 
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
