@@ -179,8 +179,12 @@ fn alone_in_a_cluster_of_two() {
         match client.call(path, &request) {
             Err(CallError::Refused(refusal)) => {
                 let sentence = refusal["message"].as_str().unwrap_or_default();
-                let known =
-                    ["etcdserver: request timed out", "etcdserver: no leader", "etcdserver: leader changed"];
+                let known = [
+                    "etcdserver: request timed out",
+                    "etcdserver: no leader",
+                    "etcdserver: leader changed",
+                    "there is no connection available",
+                ];
                 assert!(
                     refusal["code"] == UNAVAILABLE && known.iter().any(|known| sentence.starts_with(known)),
                     "{path}: {refusal}"

@@ -4,6 +4,7 @@
 mod absences;
 #[path = "../common/mod.rs"]
 mod common;
+mod failover;
 mod leadership;
 
 use std::{fs, thread};
