@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. `job` is the name under which the members are scraped.
+# The annotation `runbook` is a section of Synod's manual.
 groups:
   - name: synod
     rules:
@@ -9,6 +10,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader: it refuses writes and linearizable reads"
           description: "Check that a majority of the members runs and that they reach each other's peer ports."
+          runbook: docs/runbooks.md#synodnoleader
       - alert: SynodMemberIsolated
         expr: synod_isolated{job=~".*(synod|etcd).*"} == 1
         for: 30s
@@ -16,6 +18,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reaches no quorum or no leader: it refuses writes and linearizable reads"
           description: "Check that the other members run, and the network between this member and their peer ports (docs/failover.md)."
+          runbook: docs/runbooks.md#synodmemberisolated
       - alert: SynodMajorityAtRisk
         expr: |
           sum by (job) (up{job=~".*(synod|etcd).*"}) <= floor(count by (job) (up{job=~".*(synod|etcd).*"}) / 2) + 1
@@ -24,7 +27,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: no further member may fail"
-          description: "Bring the stopped members back, or replace them (docs/operations.md)."
+          description: "Restart the stopped members, or replace them."
+          runbook: docs/runbooks.md#synodmajorityatrisk
       - alert: SynodLeaderChangesOften
         expr: increase(etcd_server_leader_changes_seen_total{job=~".*(synod|etcd).*"}[15m]) >= 4
         for: 5m
@@ -32,6 +36,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} saw {{ $value | humanize }} new leaders in 15 minutes"
           description: "Slow disks, a busy network or a short --election-timeout are the usual causes."
+          runbook: docs/runbooks.md#synodleaderchangesoften
       - alert: SynodFalseSuspicions
         expr: increase(synod_false_suspicions_total{job=~".*(synod|etcd).*"}[15m]) > 5
         for: 5m
@@ -39,12 +44,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} suspected a running member {{ $value | humanize }} times in 15 minutes"
           description: "Heartbeats arrive late. Check for packet loss and CPU starvation, or set --election-timeout (docs/failover.md)."
+          runbook: docs/runbooks.md#synodfalsesuspicions
       - alert: SynodProposalsFail
         expr: increase(etcd_server_proposals_failed_total{job=~".*(synod|etcd).*"}[15m]) > 5
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize }} writes failed in 15 minutes"
+          runbook: docs/runbooks.md#synodproposalsfail
       - alert: SynodDiskSlow
         expr: |
           histogram_quantile(0.99,
@@ -52,8 +59,9 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: one sync of the log in a hundred takes {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }}: the 99th percentile of log syncs is {{ $value | humanizeDuration }}"
           description: "Every write waits for the log. Give it a disk of its own, or a faster one."
+          runbook: docs/runbooks.md#synoddiskslow
       - alert: SynodPeersSlow
         expr: |
           histogram_quantile(0.99,
@@ -62,6 +70,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: round trips to the other members take {{ $value | humanizeDuration }}"
+          runbook: docs/runbooks.md#synodpeersslow
       - alert: SynodQuotaNearlyUsed
         expr: |
           etcd_mvcc_db_total_size_in_bytes{job=~".*(synod|etcd).*"}
@@ -71,9 +80,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota; at 100 % writes are refused"
           description: "Compact the history, or raise --quota-backend-bytes."
+          runbook: docs/runbooks.md#synodquotanearlyused
       - alert: SynodFilesNearlyUsed
         expr: process_open_fds{job=~".*(synod|etcd).*"} / process_max_fds{job=~".*(synod|etcd).*"} > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
+          runbook: docs/runbooks.md#synodfilesnearlyused
