@@ -262,7 +262,7 @@ const render = (frame) => {
   $("lies").hidden = !frame.told.length;
   $("told").replaceChildren(...frame.told.map((lie) => h("li", {}, h("b", {}, `${lie.from} told ${lie.to}: `), lie.said, h("br"), `instead of ${lie.truth}`)));
   const leaders = frame.nodes.filter((node) => node.leader === node.id).map((node) => node.id);
-  if (!game.running) put("said", `Step ${game.at}: ${game.lines[game.at - 1].text}. ${leaders.length ? `${leaders.join(" and ")} leads.` : ""} ${frame.under_way} messages in flight.`);
+  if (!game.running) put("said", `Step ${game.at}: ${game.lines[game.at - 1].text}. ${leaders.length ? `Leader: ${leaders.join(" and ")}.` : ""} ${frame.under_way} messages in flight.`);
   const { lesson, film } = game;
   $("film").hidden = !film;
   $("rerun").hidden = !contents.run || Boolean(film);

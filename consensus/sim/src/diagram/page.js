@@ -69,7 +69,7 @@ function tellView() {
   const text = `${clock(Math.max(0, left), span / 100)} to ${clock(Math.min(END, left + span), span / 100)}`;
   map.setAttribute("aria-valuenow", percent);
   map.setAttribute("aria-valuetext", text);
-  picture.setAttribute("aria-label", `Picture of the run from ${text}${D.leaders ? leader ? `; ${nameOf(leader[0])} leads` : "; no leader" : ""}`);
+  picture.setAttribute("aria-label", `Picture of the run from ${text}${D.leaders ? leader ? `; ${nameOf(leader[0])} is the leader` : "; no leader" : ""}`);
   if (chosen >= 0) return;
   clearTimeout(listing);
   listing = setTimeout(() => { if (chosen < 0) list(first(times, left)); }, 160);
@@ -143,7 +143,7 @@ const swatch = (name, ink, toggles) => {
 };
 const numbered = names => names.map(name => D.kinds.indexOf(name));
 $("legend").append(
-  ...(D.leaders ? [swatch("leads", "leader"), swatch("candidate", "candidate")] : []), swatch(D.leaders ? "down, or no leader" : "down", "down"), swatch("fault", "fault"),
+  ...(D.leaders ? [swatch("leader", "leader"), swatch("candidate", "candidate")] : []), swatch(D.leaders ? "down, or no leader" : "down", "down"), swatch("fault", "fault"),
   swatch("message", "message", [MESSAGE]), swatch("lost message", "lost", [LOST]), swatch(D.kinds[APPLIED], "applied", [APPLIED]),
   swatch(D.kinds.includes("stderr") ? "standard error, notes" : "disk, clients, notes", "other", numbered(["synced", "records", "client", "note", "stands", "stderr"])),
 );

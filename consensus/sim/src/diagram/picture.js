@@ -93,7 +93,7 @@ function drawReigns() {
     if (x2 <= seen) continue;
     // A gap shows where the next one begins.
     boxes.push(x1, top, Math.max(1, x2 - x1 - 1), REIGN);
-    if (x2 - x1 > WORDY) names.push([[`${nameOf(row)} leads, ${term}`, `${nameOf(row)}, ${term}`, nameOf(row)], x1, x2, colour["leader-ink"]]);
+    if (x2 - x1 > WORDY) names.push([[`leader ${nameOf(row)}, ${term}`, `${nameOf(row)}, ${term}`, nameOf(row)], x1, x2, colour["leader-ink"]]);
     seen = Math.max(x1 + 1, x2);
   }
   const end = Math.min(width, x(END));

@@ -106,7 +106,7 @@ fn before(violation: &Violation, happenings: &[Happening]) -> Option<Line> {
             format!("{who}{brief} ({when})")
         })
         .collect();
-    Some(Line { text: format!("What came before: {}.", told.join("; ")), at: Some((first, violation.at)) })
+    Some(Line { text: format!("Preceding events: {}.", told.join("; ")), at: Some((first, violation.at)) })
 }
 
 fn cluster(happenings: &[Happening], timeline: &Timeline) -> Line {
@@ -130,13 +130,13 @@ fn elections(timeline: &Timeline) -> Line {
         *led.entry(reign.node).or_default() += reign.to.since(reign.from);
     }
     let Some((longest, time)) = led.iter().max_by_key(|(_, time)| **time) else {
-        return whole("No replica ever led.".to_owned());
+        return whole("No leader was ever elected.".to_owned());
     };
     let first = &timeline.reigns[0];
     let text = match timeline.reigns.len() {
         1 => format!("One leader: {longest:?}, for {}.", seconds(*time)),
         count => format!(
-            "The leader changed {}. First led {:?}; {longest:?} led longest, {} in all.",
+            "The leader changed {}. The first was {:?}; {longest:?} served longest, {} in all.",
             counted(count as u64 - 1, "time", "times"),
             first.node,
             seconds(*time)
@@ -262,8 +262,11 @@ fn messages(happenings: &[Happening]) -> Option<Line> {
     }
     let mut text = format!("{} messages were sent", number(sent));
     if let Some((most, _)) = reasons.iter().max_by_key(|(_, count)| **count) {
-        let _ =
-            write!(text, "; {} % of them were lost, mostly: {most}", (100 * lost).div_ceil(sent).min(100));
+        let _ = write!(
+            text,
+            "; {} % of them were lost (main cause: {most})",
+            (100 * lost).div_ceil(sent).min(100)
+        );
     }
     Some(whole(format!("{text}.")))
 }
@@ -375,7 +378,7 @@ mod tests {
         );
         assert_eq!(story.verdict, "Passed: the cluster kept every promise of raft.");
         has(&story, "2 replicas ran for 2.50 s of simulated time; the history reached position 2.");
-        has(&story, "The leader changed 1 time. First led n1; n2 led longest, 1.05 s in all.");
+        has(&story, "The leader changed 1 time. The first was n1; n2 served longest, 1.05 s in all.");
         has(&story, "The longest time without a leader: 1.25 s from 0.20 s, after n1 went down.");
         has(&story, "The longest time without a new decision: 1.35 s from 0.15 s.");
         has(&story, "1 fault: 1 × kill.");
@@ -390,7 +393,7 @@ mod tests {
         let story = told(Some(&violation), &[stands(100, 1, "Leader", 1), stands(400, 2, "Leader", 2)]);
         assert_eq!(story.verdict, "Failed after 500 ms: agreement is violated.");
         assert_eq!(story.evidence, "n1 and n2 differ");
-        let first = "What came before: n1: is Leader in term 1 (400 ms before); n2: is Leader in term 2 (100 ms before).";
+        let first = "Preceding events: n1: is Leader in term 1 (400 ms before); n2: is Leader in term 2 (100 ms before).";
         assert_eq!(story.lines[0].text, first);
     }
 
