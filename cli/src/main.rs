@@ -10,10 +10,13 @@ mod play;
 mod progress;
 mod simulate;
 
+mod help;
+
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 
@@ -37,6 +40,7 @@ enum Command {
     Demo(demo::Options),
     /// Find the strongest consistency level of a history
     #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, disable_help_subcommand = true)]
+    #[cfg(feature = "lab")]
     Check {
         /// The checks of etcdctl, which need a running cluster
         #[command(subcommand)]
@@ -44,29 +48,35 @@ enum Command {
         #[command(flatten)]
         histories: synod_check_cli::Args,
     },
+    #[cfg(feature = "lab")]
     Simulate(simulate::Options),
+    #[cfg(feature = "lab")]
     Test(Box<synod_harness::Args>),
+    #[cfg(feature = "lab")]
     Play(play::Options),
     Contract(contract::Options),
     Keygen(keygen::Options),
+    #[cfg(feature = "lab")]
     Bench(bench::Options),
     Proxy(proxy::Options),
     Recover(recover::Options),
     #[command(flatten)]
     Client(synod_ctl::Command),
     #[command(flatten)]
+    #[cfg(feature = "lab")]
     Claim(claims::Command),
     /// Print shell completions
     Completions {
         /// The shell
         shell: clap_complete::Shell,
     },
-    /// Write man pages, one for each command, into a folder
+    /// Write a man page for each command into a directory
     Man {
-        /// The folder
-        folder: std::path::PathBuf,
+        /// The directory
+        #[arg(value_name = "DIR")]
+        directory: std::path::PathBuf,
     },
-    /// Run one member of a cluster, with etcd's flags (see `synod serve --help`)
+    /// Run one member of a cluster, with etcd's flags
     #[command(disable_help_flag = true)]
     Serve {
         /// etcd's flags
@@ -85,31 +95,50 @@ const LEGACY_FLAGS: [&str; 3] = ["endpoints", "command_timeout", "write_out"];
 /// The command line. Only commands that talk to a cluster show the flags for that.
 fn command() -> clap::Command {
     let of_cluster = synod_ctl::Command::augment_subcommands(clap::Command::new(""));
-    let names = of_cluster.get_subcommands().map(|command| command.get_name().to_owned());
+    
     let flags = Target::augment_args(clap::Command::new(""));
     let flags: Vec<clap::Arg> = flags.get_arguments().cloned().collect();
-    let mut command = Cli::command().mut_args(|arg| arg.global(false));
-    for name in names.chain(CLUSTER_COMMANDS.map(str::to_owned)) {
-        command = command.mut_subcommand(name, |command| command.args(&flags));
-    }
+    
     let legacy = flags.iter().filter(|flag| LEGACY_FLAGS.contains(&flag.get_id().as_str()));
-    for name in LEGACY_COMMANDS {
-        command = command
-            .mut_subcommand(name, |command| command.args(legacy.clone().map(|flag| flag.clone().hide(true))));
-    }
-    command
+    Cli::command().mut_args(|arg| arg.global(false)).mut_subcommands(|command| {
+        let name = command.get_name();
+        if CLUSTER_COMMANDS.contains(&name) || of_cluster.find_subcommand(name).is_some() {
+            command.args(&flags)
+        } else if LEGACY_COMMANDS.contains(&name) {
+            command.args(legacy.clone().map(|flag| flag.clone().hide(true)))
+        } else {
+            command
+        }
+    })
 }
 
 fn parse(words: Vec<OsString>) -> Cli {
     let mut command = command();
     command.build();
     let words = words::rewrite(&command, words, Dialect::Synod);
-    let matches = command.try_get_matches_from_mut(words).unwrap_or_else(|error| error.exit());
+    let matches = help::group_commands(command).try_get_matches_from(words).unwrap_or_else(|error| exit(&error));
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
-/// Ends the program silently when the reader of its output has gone, as `println!` would panic.
-fn end_with_pipe() {
+/// Prints help or a usage error, and exits.
+fn exit(error: &clap::Error) -> ! {
+    if !cfg!(feature = "lab")
+        && error.kind() == ErrorKind::InvalidSubcommand
+        && error.get(ContextKind::Usage).is_some_and(|usage| usage.to_string().contains(help::USAGE))
+        && let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)
+        && help::LAB_COMMANDS.contains(&name.as_str())
+    {
+        eprintln!(
+            "synod {name}: this command is part of the laboratory, which this build does not include; \
+             build synod with the feature `lab` (without --no-default-features)"
+        );
+        std::process::exit(error.exit_code());
+    }
+    error.exit()
+}
+
+/// Exits silently when standard output is a closed pipe, where `println!` would panic.
+fn exit_on_broken_pipe() {
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let words = panic.payload_as_str().unwrap_or_default();
@@ -121,7 +150,7 @@ fn end_with_pipe() {
 }
 
 fn main() -> ExitCode {
-    end_with_pipe();
+    exit_on_broken_pipe();
     descriptors::reserve();
     let words: Vec<OsString> = std::env::args_os().collect();
     let name = words.first().and_then(|word| Path::new(word).file_name());
@@ -139,10 +168,12 @@ fn main() -> ExitCode {
     match cli.command.unwrap_or_else(|| Command::Demo(demo::Options::default())) {
         Command::Demo(options) => demo::run(&options),
         Command::Keygen(options) => keygen::run(&options),
+        #[cfg(feature = "lab")]
         Command::Bench(options) => bench::run(&cli.target, &options),
         Command::Proxy(options) => proxy::run(&cli.target, &options),
         Command::Recover(options) => recover::run(&options),
         Command::Client(command) => synod_ctl::run(&cli.target, &command),
+        #[cfg(feature = "lab")]
         Command::Claim(command) => claims::run(&command),
         Command::Completions { shell } => {
             let mut script = Vec::new();
@@ -150,12 +181,17 @@ fn main() -> ExitCode {
             synod_ctl::print::plain(&script);
             ExitCode::SUCCESS
         }
-        Command::Man { folder } => man(&folder),
+        Command::Man { directory } => man(&directory),
+        #[cfg(feature = "lab")]
         Command::Simulate(options) => simulate::run(&options),
+        #[cfg(feature = "lab")]
         Command::Test(args) => synod_harness::run(&args),
+        #[cfg(feature = "lab")]
         Command::Play(options) => play::run(&options),
         Command::Contract(options) => contract::run(&options),
+        #[cfg(feature = "lab")]
         Command::Check { cluster: Some(check), .. } => synod_ctl::run_check(&cli.target, &check),
+        #[cfg(feature = "lab")]
         Command::Check { histories, .. } => synod_check_cli::run(&histories),
         Command::Serve { flags } => serve::run(serve::Name::Synod, &flags),
     }
@@ -163,13 +199,34 @@ fn main() -> ExitCode {
 
 
 /// Writes a page for the program and for each of its commands.
-fn man(folder: &Path) -> ExitCode {
-    let written = std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(command(), folder));
+fn man(directory: &Path) -> ExitCode {
+    let written = std::fs::create_dir_all(directory).and_then(|()| clap_mangen::generate_to(command(), directory));
     match written {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("synod man: cannot write into {}: {error}", folder.display());
+            eprintln!("synod man: cannot write into {}: {error}", directory.display());
             ExitCode::FAILURE
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `synod` leaves the flags of a program or a member alone.
+    #[test]
+    fn arguments_are_reordered() {
+        let split = |line: &str| ["synod"].into_iter().chain(line.split(' ')).map(OsString::from).collect();
+        for (given, expected) in [
+            ("--password -x --prefix=true get k", "--password=-x get --prefix k"),
+            ("lock n --ttl 5 program --hex=true", "lock --ttl 5 n program --hex=true"),
+            ("serve --name a --hex=true", "serve --name a --hex=true"),
+            ("snapshot restore --data-dir d f --name=n", "snapshot restore f --data-dir d --name=n"),
+            ("--help get", "--help get"),
+        ] {
+            let expected: Vec<OsString> = split(expected);
+            assert_eq!(words::rewrite(&command(), split(given), Dialect::Synod), expected, "{given}");
         }
     }
 }

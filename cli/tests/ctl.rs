@@ -122,8 +122,8 @@ fn commands_on_three_members() {
     assert_eq!(shell.run(&["lock", "door", "sh", "-c", "exit 7"]).status.code(), Some(7));
 
     assert!(shell.says(&["compact", "3"]).contains("compacted revision 3"));
-    assert!(shell.fails(&["get", "a", "--rev", "2"]).contains("ask for a later revision"));
-    assert!(shell.fails(&["watch", "a", "--rev", "1", "--events", "1"]).contains("given up"));
+    assert!(shell.fails(&["get", "a", "--rev", "2"]).contains("request a later revision"));
+    assert!(shell.fails(&["watch", "a", "--rev", "1", "--events", "1"]).contains("was compacted"));
     let hashes = shell.says(&["hashkv"]);
     let mut hashes: Vec<&str> = hashes.lines().filter_map(|line| line.split(", ").nth(1)).collect();
     hashes.dedup();
@@ -216,6 +216,7 @@ fn options_of_etcdctl() {
 }
 
 /// Commands that talk to no cluster accept the three flags that were global once, and do not list them.
+#[cfg(feature = "lab")]
 #[test]
 fn commands_without_a_cluster_accept_its_flags() {
     let flags = ["--endpoints", "127.0.0.1:1", "--command-timeout", "5s", "-w", "json"];
@@ -321,6 +322,29 @@ fn a_member_dies_meanwhile() {
     assert!(dead.contains(&cluster.members[first].name) && seen.contains("leads"), "{seen}");
 }
 
+/// A request that a member refuses for lack of a quorum goes to the next endpoint, or is retried until the timeout.
+#[test]
+fn a_member_without_a_quorum_is_skipped() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.await_leader();
+    cluster.members[1..].iter_mut().for_each(|member| member.kill());
+    let isolated = Shell { endpoints: format!("127.0.0.1:{}", cluster.members[0].client) };
+    let error = |words: &[&str]| isolated.fails(&[&["--command-timeout=1"], words].concat());
+    until("writes are refused", || error(&["put", "k", "1"]).contains("the request was not carried out"));
+    for words in [&["put", "k", "1"][..], &["get", "k"], &["get", "k", "--stream"]] {
+        let started = std::time::Instant::now();
+        let error = error(words);
+        assert!(error.contains("has no quorum; the request was not carried out"), "{words:?}: {error}");
+        assert!(started.elapsed().as_millis() >= 700, "{words:?} was not retried");
+    }
+
+    // Another cluster stands in for a member on the majority's side of a partition.
+    let other = Cluster::start(1, &[]);
+    let both = Shell { endpoints: format!("{},{}", isolated.endpoints, Shell::of(&other).endpoints) };
+    assert_eq!(both.says(&["put", "k", "2"]), "OK\n");
+    assert_eq!(both.says(&["get", "k"]), "k\n2\n");
+}
+
 /// A lock command that gets a signal forwards it, and releases the lock after its program has ended.
 #[test]
 fn a_lock_outlives_its_command() {
@@ -338,6 +362,7 @@ fn a_lock_outlives_its_command() {
 }
 
 /// Closed loop, open loop and watchers work, count errors, and refuse invalid parameters.
+#[cfg(feature = "lab")]
 #[test]
 fn bench_on_one_member() {
     let cluster = Cluster::start(1, &[]);

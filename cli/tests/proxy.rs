@@ -411,10 +411,10 @@ fn wrong_starts_are_refused() {
     let said = fails(&keys, &nobody[..3], &[]);
     assert!(said.contains("--endpoints names 3 member(s)") && said.contains("the keys of 4"), "{said}");
     let twice: Vec<String> = vec![nobody[0].clone(); 4];
-    assert!(fails(&keys, &twice, &[]).contains("stands there twice"));
+    assert!(fails(&keys, &twice, &[]).contains("is listed twice"));
     assert!(
         fails(&keys, &nobody, &["--retry-after=0"])
-            .contains("--retry-after=0: allowed is 0.001 to 3600 seconds")
+            .contains("--retry-after=0: expected 0.001 to 3600 seconds")
     );
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("--listen-client-urls=http://{}", taken.local_addr().expect("bound"));

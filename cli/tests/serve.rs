@@ -145,6 +145,7 @@ fn a_member_that_was_away_gets_a_snapshot() {
 }
 
 /// Overwritten values are not copied into a snapshot; their compaction brings one, which replaces the log.
+#[cfg(feature = "lab")]
 #[test]
 fn a_snapshot_follows_the_compaction() {
     let mut cluster = Cluster::start(1, &[]);

@@ -98,7 +98,7 @@ fn a_folder_founds_a_new_cluster() {
     let (data, saved) = (cluster.members[2].data.display().to_string(), cluster.folder.path().join("last"));
     let saved = saved.to_str().expect("text");
     let (well, output) = synod(&["recover", &data, "--save", saved]);
-    assert!(well && output.contains("surely decided   up to revision 21, 20 keys"), "{output}");
+    assert!(well && output.contains("committed           up to revision 21, 20 keys"), "{output}");
 
     let mut new = Cluster::prepare(1, &[]);
     let (status, output) =

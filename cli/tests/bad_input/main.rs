@@ -17,6 +17,7 @@ mod disk_full;
 mod documents;
 mod files;
 mod flags;
+#[cfg(feature = "lab")]
 mod generals;
 mod grpc;
 mod leases;

@@ -74,9 +74,9 @@ fn a_data_folder_of_etcd_is_read() {
     assert!(!status.success() && said.contains("is a data directory of etcd"), "{said}");
     let (status, said) =
         ended(Command::new(SYNOD).args(["migrate", "--into", "x", "--from-dir"]).arg(temporary.path()));
-    assert!(!status.success() && said.contains("no data folder of etcd"), "{said}");
+    assert!(!status.success() && said.contains("not an etcd data directory"), "{said}");
     let (status, said) = ended(Command::new(SYNOD).arg("migrate").arg("--from-dir").arg(&folder));
-    assert!(status.code() == Some(2) && said.contains("where to?"), "{said}");
+    assert!(status.code() == Some(2) && said.contains("no destination"), "{said}");
 }
 
 /// What was written while a cluster was migrated.

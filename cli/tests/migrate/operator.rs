@@ -127,7 +127,7 @@ fn the_way_back_works_over_tls() {
     );
     assert!(old.members[0].client().put("k", "v").is_err());
 
-    let way_back = said.lines().find_map(|line| line.strip_prefix("to go back: `")?.split('`').next());
+    let way_back = said.lines().find_map(|line| line.strip_prefix("to roll back: `")?.split('`').next());
     let programs = Path::new(SYNOD).parent().expect("a directory");
     succeeds(Command::new("/bin/sh").args(["-c", way_back.expect("a command")]).env("PATH", programs));
     old.members[0].client().put("k", "v").expect("the source takes writes again");

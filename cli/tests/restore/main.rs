@@ -175,8 +175,8 @@ fn a_cluster_begins_above_what_clients_have_seen() {
         snapshot(&["restore", text(&file)], &more)
     };
     for (words, why) in [
-        (&["--bump-revision=1000"][..], "go together"),
-        (&["--mark-compacted"], "go together"),
+        (&["--bump-revision=1000"][..], "must be set together"),
+        (&["--mark-compacted"], "must be set together"),
         (&["--bump-revision", "-1", "--mark-compacted"], "a whole number"),
         (&["--bump-revision", "9223372036854775807", "--mark-compacted"], "too high"),
     ] {

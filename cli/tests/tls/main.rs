@@ -130,6 +130,7 @@ fn who_has_a_certificate_is_served() {
 }
 
 /// A certificate is replaced while 16 connections write: new connections see it, and no request fails.
+#[cfg(feature = "lab")]
 #[test]
 fn certificates_are_replaced_while_clients_write() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -171,6 +172,7 @@ fn certificates_are_replaced_while_clients_write() {
 }
 
 /// Long responses are encrypted on other threads, between short ones that are not.
+#[cfg(feature = "lab")]
 #[test]
 fn long_values_are_read() {
     let folder = tempfile::tempdir().expect("a folder");

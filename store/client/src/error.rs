@@ -34,8 +34,17 @@ impl From<h2::Error> for CallError {
                 "the server reset the stream (HTTP/2 error {})",
                 u32::from(reason)
             )),
-            _ if error.is_go_away() && error.is_remote() => {
-                CallError::Lost(anyhow!("the server is closing the connection: {error}"))
+            (Some(reason), _) if error.is_go_away() && error.is_remote() => {
+                // `h2` gives access to the server's explanation only in its own text.
+                let text = error.to_string();
+                let explanation = text.split_once("(b\"").and_then(|(_, rest)| rest.strip_suffix("\")"));
+                CallError::Lost(anyhow!(
+                    "the server is closing the connection: {}",
+                    explanation.unwrap_or(reason.description())
+                ))
+            }
+            (Some(reason), _) if error.is_library() => {
+                CallError::Lost(anyhow!("the response is not valid HTTP/2: {reason}"))
             }
             (_, Some(ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof)) => CallError::closed(),
             _ => CallError::Lost(error.into()),

@@ -78,15 +78,15 @@ pub(super) async fn follow(
     };
     let outcome = tokio::select! {
         outcome = migration.run() => outcome,
-        _ = ends.asked() => Err(anyhow!("interrupted; nothing was changed over")),
+        _ = ends.asked() => Err(anyhow!("interrupted before the change-over; the source is unchanged")),
     };
     if outcome.is_ok() {
         say(&format!(
-            "next: {}; then let the clients use the new cluster",
+            "next: {}; then point the clients at the new cluster",
             migration.destination.next_step()
         ));
         say(&format!(
-            "to go back: `{disarm}`; the source then continues without what was written to the new cluster"
+            "to roll back: `{disarm}`; the source then continues without what was written to the new cluster"
         ));
         say(
             "to keep those writes too, migrate the new cluster with --into FILE, and restore that file with etcdutl",

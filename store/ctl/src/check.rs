@@ -30,7 +30,7 @@ const THROUGHPUT_GOOD: f64 = 0.9;
 /// `synod check perf` and `synod check datascale`
 #[derive(Subcommand)]
 pub enum Check {
-    /// Write for a minute, and judge throughput and latency
+    /// Write for a minute, and check throughput and latency
     Perf(Load),
     /// Write many keys, and print how much memory they take
     Datascale(Load),
@@ -39,10 +39,10 @@ pub enum Check {
 /// The workload.
 #[derive(Args)]
 pub struct Load {
-    /// How much: s(mall), m(edium), l(arge) or xl
+    /// Size of the workload: s(mall), m(edium), l(arge) or xl
     #[arg(long, value_enum, default_value = "s", ignore_case = true)]
     load: Size,
-    /// Begin the keys with this; they are deleted at the end
+    /// Prefix of the keys; they are deleted at the end
     #[arg(long, default_value = "/etcdctl-check/")]
     prefix: String,
     /// Compact the history at the end
@@ -243,7 +243,7 @@ async fn memory(connection: &Connection) -> Result<f64> {
     figures
         .get("process_resident_memory_bytes")
         .copied()
-        .context("the member's metrics do not tell its memory")
+        .context("the member's metrics do not include its memory usage")
 }
 
 async fn clean_up(connection: &Connection, load: &Load) -> Result<()> {

@@ -72,7 +72,7 @@ pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<Ex
     if let Some((endpoint, _)) = answers.iter().find(|(_, answer)| differ(answer, &answers[0].1)) {
         bail!(
             "{} and {endpoint} have different histories up to revision {revision}: one of them is damaged; compare with the others, \
-            remove it and add it anew with an empty folder",
+            remove it and add it again with an empty data directory",
             answers[0].0
         );
     }
@@ -100,7 +100,7 @@ fn print_hashes(
 pub enum Alarm {
     /// List active alarms
     List,
-    /// Clear all alarms: one whose cause persists returns
+    /// Clear all alarms; an alarm is raised again if its cause persists
     Disarm,
 }
 
@@ -144,7 +144,7 @@ pub(super) async fn alarm(connection: &Connection, alarm: &Alarm) -> Result<Exit
 pub enum Member {
     /// List all members
     List {
-        /// Linearizable, or l: as a majority knows it; serializable, or s: as the endpoint knows it
+        /// Linearizable (l) needs a quorum; serializable (s) returns the endpoint's local view
         #[arg(long, default_value = "l", value_parser = ["l", "linearizable", "s", "serializable"], hide_possible_values = true)]
         consistency: String,
     },
@@ -234,7 +234,7 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
                 }
                 (_, Some(added)) => {
                     say(&format!(
-                        "member {} added; start it with an empty data folder and these flags:",
+                        "member {} added; start it with an empty data directory and these flags:",
                         print::hex(added.id)
                     ));
                     say(&format!(
@@ -243,7 +243,7 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
                         initial_cluster(&answer.members, added.id, name)
                     ));
                 }
-                (_, None) => bail!("the answer names no member"),
+                (_, None) => bail!("the response contains no member"),
             }
         }
         Member::Remove { id } => {
@@ -261,7 +261,7 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
         Member::Promote { id } => {
             let request = pb::MemberPromoteRequest { id: *id };
             let done = |answer: &pb::MemberPromoteResponse| {
-                changed(*id, "promoted in", &answer.header, "has its vote")
+                changed(*id, "promoted in", &answer.header, "promoted to voter")
             };
             change(connection, &mut client, Method::MemberPromote, &request, done).await?;
         }

@@ -58,7 +58,8 @@ impl Destination {
             scratch_in(file.parent())?;
         }
         if member.is_none() && file.is_none() {
-            let why = "where to? Give --into FILE for a snapshot, or behind -- the flags of the new member";
+            let why =
+                "no destination: give --into FILE for a snapshot, or the flags of the new member after --";
             return Err(Usage(why.to_owned()).into());
         }
         let (file, flags, created) =

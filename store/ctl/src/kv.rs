@@ -105,7 +105,7 @@ impl Put {
     pub(super) fn request(&self, otherwise: impl FnOnce() -> Result<Vec<u8>>) -> Result<pb::PutRequest> {
         let value = match self.value.clone() {
             Some(_) if self.ignore_value => {
-                return Err(Usage("--ignore-value wants no VALUE".to_owned()).into());
+                return Err(Usage("--ignore-value takes no VALUE".to_owned()).into());
             }
             None if self.ignore_value => Vec::new(),
             Some(value) if value != "-" || Style::get().is_etcdctl => value.into_encoded_bytes(),
@@ -126,7 +126,7 @@ pub(super) async fn put(connection: &Connection, put: &Put) -> Result<ExitCode> 
     let request = put.request(|| {
         let mut input = std::io::stdin();
         if input.is_terminal() {
-            eprintln!("The value is what you type now; Ctrl-D at the beginning of a line ends it.");
+            eprintln!("Type the value, then press Ctrl-D at the beginning of a line.");
         }
         let mut value = Vec::new();
         input.read_to_end(&mut value).context("reading the value from standard input")?;
@@ -183,7 +183,7 @@ enum Level {
 pub(super) struct Select {
     #[command(flatten)]
     keys: Keys,
-    /// Most keys to return; 0: no limit
+    /// Maximum number of keys to return; 0: no limit
     #[arg(long, default_value_t = 0, value_parser = value_parser!(i64).range(0..), allow_negative_numbers = true)]
     limit: i64,
     /// Read at this revision; 0: now
@@ -256,7 +256,7 @@ pub struct Get {
     /// Print values only
     #[arg(long)]
     print_value_only: bool,
-    /// Get the answer in parts, which may be larger than one response
+    /// Stream the result, which may then exceed the size limit of one response
     #[arg(long)]
     stream: bool,
     /// Consistency level (extension; etcd has linearizable, or l, and serializable, or s)
@@ -347,7 +347,7 @@ async fn in_parts(
 pub struct Del {
     #[command(flatten)]
     keys: Keys,
-    /// Delete a range: says that the second word is meant as its end
+    /// Confirm that the second argument is the end of a range to delete
     #[arg(long, requires = "range_end")]
     range: bool,
     /// Print the deleted pairs

@@ -117,7 +117,7 @@ fn lease_id(id: i64) -> String {
 }
 
 fn no_lease(id: i64) -> anyhow::Error {
-    anyhow!("there is no lease {id:x}: it was never granted, was revoked, or its time is over")
+    anyhow!("there is no lease {id:x}: it was never granted, was revoked, or has expired")
 }
 
 /// Words an error as etcdctl does, under its name.
@@ -174,7 +174,7 @@ pub(super) enum Loss {
 impl Loss {
     pub(super) fn into_error(self, id: i64) -> anyhow::Error {
         match self {
-            Loss::Gone => anyhow!("lease {id:x} is over"),
+            Loss::Gone => anyhow!("lease {id:x} has expired or was revoked"),
             Loss::TimedOut => {
                 anyhow!("lease {id:x} was not renewed in time: no member responded within its TTL")
             }

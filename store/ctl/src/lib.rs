@@ -77,15 +77,15 @@ pub enum Command {
     /// Discard the history before a revision
     #[command(alias = "compaction")]
     Compact(cluster::Compact),
-    /// Hold a lock, also while a command runs
+    /// Acquire a lock, and optionally run a command under it
     Lock(lock::Lock),
     /// Campaign in an election, or observe it
     Elect(lock::Elect),
     /// Print the status of each endpoint
     Status(status::Asked),
-    /// Compare the members' histories by their hash, which is equal in a sound cluster
+    /// Compare the members' data by hash, to detect corruption
     Hashkv(cluster::HashKv),
-    /// List alarms, and clear them once their cause is gone
+    /// List and clear alarms
     #[command(subcommand)]
     Alarm(cluster::Alarm),
     /// List, add, remove, update and promote members
@@ -94,32 +94,32 @@ pub enum Command {
     /// Enable or disable authentication
     #[command(subcommand)]
     Auth(users::Auth),
-    /// Add, delete and list users; change their passwords and roles
+    /// Manage users, their passwords and their roles
     #[command(subcommand)]
     User(users::User),
-    /// Add, delete and list roles; change their permissions
+    /// Manage roles and their permissions
     #[command(subcommand)]
     Role(roles::Role),
-    /// Save the store to a file, inspect it, or restore it as a new cluster
+    /// Save a snapshot, inspect it, or restore a cluster from it
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
-    /// Move the contents of an etcd cluster into a new cluster of Synod, while it runs or from a data folder
+    /// Migrate an etcd cluster or data directory to Synod
     Migrate(migrate::Migrate),
-    /// Copy keys to another cluster, and their changes as they come
+    /// Copy keys and their changes to another cluster
     MakeMirror(mirror::Mirror),
     /// Print the status, the health or the hash of each endpoint
     #[command(subcommand)]
     Endpoint(endpoint::EndpointCommand),
-    /// Give unused memory of each endpoint back to the system
+    /// Release the unused memory of each endpoint
     Defrag(maintenance::Defrag),
-    /// Let another member lead
+    /// Transfer leadership to another member
     MoveLeader(maintenance::MoveLeader),
     /// Prepare the cluster for members of an older version
     #[command(subcommand)]
     Downgrade(maintenance::Downgrade),
     /// Print the version
     Version,
-    /// Live view of the members: roles, terms, indexes, rates, latencies, watchers
+    /// Show the members' roles, rates and latencies live
     Top(top::Top),
 }
 

@@ -184,7 +184,7 @@ impl Place {
                 error = &mut lost => {
                     pass(&child, Signal::TERM);
                     child.wait().await?;
-                    return Err(error.context(format!("the lock is lost, and {program} was ended")));
+                    return Err(error.context(format!("the lock is lost, and {program} was stopped")));
                 }
                 // Ctrl-C on a terminal reaches the command as well, which then decides when to end.
                 signal = ends.asked() => if signal != Signal::INT { pass(&child, signal) },
@@ -228,7 +228,7 @@ impl Place {
         if let Err(error) = session.call::<pb::LeaseRevokeResponse>(Method::LeaseRevoke, &request).await
             && !refusal(&error).is_some_and(|message| message.contains("lease not found"))
         {
-            print::complain(&error.context("the place is free only when its lease ends"));
+            print::complain(&error.context("the key stays until its lease expires"));
         }
     }
 }

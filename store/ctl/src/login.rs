@@ -13,7 +13,7 @@ use super::usage::Usage;
 #[derive(Args, Clone, Default)]
 #[group(skip)]
 pub struct Login {
-    /// User, as NAME or NAME:PASSWORD; without a password it is asked for
+    /// User, as NAME or NAME:PASSWORD; prompts for the password if none is given
     #[arg(id = "login-user", long = "user", global = true, value_name = "NAME[:PASSWORD]")]
     #[arg(env = "ETCDCTL_USER", hide_env_values = true, help_heading = "Cluster")]
     user: Option<String>,
@@ -94,11 +94,11 @@ pub(super) fn ask(prompt: &str) -> Result<String> {
 /// A new password: typed twice at a terminal, read once from a pipe.
 pub(super) fn ask_twice(name: &str) -> Result<String> {
     let password = ask(&format!("Password of {name}: "))?;
-    if io::stdin().is_terminal() && ask("The same again: ")? != password {
+    if io::stdin().is_terminal() && ask("Repeat the password: ")? != password {
         bail!("the two passwords are different");
     }
     if password.is_empty() {
-        bail!("the password is empty; --no-password makes a user without one")
+        bail!("the password is empty; --no-password creates a user without one")
     } else {
         Ok(password)
     }

@@ -7,14 +7,11 @@ use anyhow::Result;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_client::Client;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use synod_net::{PeerSecurity, http};
 use tokio::task::JoinSet;
 
 use super::target::Endpoint;
 
-/// Bytes of a metrics page.
-const PAGE_MAX: u64 = 8 << 20;
 /// The timeout of a poll, and of the read in it.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
@@ -66,13 +63,9 @@ async fn look_at_one(endpoint: &Endpoint) -> Result<Look> {
     Ok(Look { read: answered.then(|| asked.elapsed()), ..look })
 }
 
-/// Fetches `/metrics` over HTTP/1.0, because HTTP/1.1 may send it in chunks that split a number.
+/// Fetches `/metrics`.
 async fn page(client: &Client) -> Result<String> {
-    let mut stream = TcpStream::connect(client.endpoint()).await?;
-    let request = format!("GET /metrics HTTP/1.0\r\nhost: {}\r\n\r\n", client.endpoint());
-    stream.write_all(request.as_bytes()).await?;
-    let mut page = Vec::new();
-    stream.take(PAGE_MAX).read_to_end(&mut page).await?;
+    let (_, page) = http::get(&client.endpoint().into(), "/metrics", &PeerSecurity::default()).await?;
     Ok(String::from_utf8_lossy(&page).into_owned())
 }
 
@@ -101,7 +94,7 @@ mod tests {
     /// Samples with labels are added up, and buckets ignored.
     #[test]
     fn figures_of_a_page() {
-        let page = "HTTP/1.1 200 OK\r\n\r\n# HELP a b\na{x=\"1\"} 2\na{x=\"2\"} 3\nb_bucket{le=\"1\"} 9\nb_sum 0.5\nnothing\n";
+        let page = "# HELP a b\na{x=\"1\"} 2\na{x=\"2\"} 3\nb_bucket{le=\"1\"} 9\nb_sum 0.5\nnothing\n";
         let figures = figures(page);
         assert_eq!((figures["a"], figures["b_sum"]), (5.0, 0.5));
         assert!(!figures.contains_key("b_bucket"));

@@ -56,7 +56,7 @@ pub(super) async fn defrag(connection: &Connection, defrag: &Defrag) -> Result<E
 /// `synod move-leader`
 #[derive(Args)]
 pub struct MoveLeader {
-    /// The ID of the member that is to lead, in hexadecimal
+    /// ID of the new leader, in hexadecimal
     #[arg(value_name = "MEMBER-ID", value_parser = print::parse_hex)]
     to: u64,
 }
@@ -81,7 +81,7 @@ pub(super) async fn move_leader(connection: &Connection, to: &MoveLeader) -> Res
         return Ok(ExitCode::SUCCESS);
     }
     let endpoints: Vec<String> = connection.endpoints.iter().map(ToString::to_string).collect();
-    let advice = if Style::get().is_etcdctl { "" } else { ": --endpoints must contain the leader's" };
+    let advice = if Style::get().is_etcdctl { "" } else { ": --endpoints must include the leader" };
     let error = anyhow!("no leader endpoint given at [{}]{advice}", endpoints.join(" "));
     Err(with_status(etcdctl_status::BAD_ARGUMENTS, error))
 }
@@ -89,7 +89,7 @@ pub(super) async fn move_leader(connection: &Connection, to: &MoveLeader) -> Res
 /// `synod downgrade`
 #[derive(Subcommand)]
 pub enum Downgrade {
-    /// Check whether the cluster can go back to a version
+    /// Check whether the cluster can be downgraded to a version
     Validate {
         /// The version, like 3.6
         version: String,
@@ -99,7 +99,7 @@ pub enum Downgrade {
         /// The version, like 3.6
         version: String,
     },
-    /// Give the downgrade up
+    /// Cancel the downgrade
     Cancel,
 }
 

@@ -39,7 +39,7 @@ pub struct Migrate {
     /// Use all entries of its log, even if they may never have been committed: for a cluster that has lost its majority
     #[arg(long, requires = "from_dir")]
     uncommitted: bool,
-    /// Change over as soon as the copy is up to date, without being asked to
+    /// Change over as soon as the copy is up to date, without a prompt
     #[arg(long, requires = "from")]
     now: bool,
     /// Allow a new cluster that keeps some members of the source and leaves out the others
@@ -64,7 +64,7 @@ pub(super) async fn run(target: &Target, migrate: &Migrate) -> Result<ExitCode> 
         return Ok(ExitCode::SUCCESS);
     };
     match &migrate.from_dir {
-        Some(folder) => read_folder(migrate, folder, &destination)?,
+        Some(directory) => read_folder(migrate, directory, &destination)?,
         None => {
             let target = Target { endpoints: migrate.from.clone(), ..target.clone() };
             let disarm = command_line::disarm(&target);
@@ -75,16 +75,16 @@ pub(super) async fn run(target: &Target, migrate: &Migrate) -> Result<ExitCode> 
 }
 
 fn read_folder(migrate: &Migrate, path: &Path, destination: &Destination) -> Result<()> {
-    let Some(mut folder) = Folder::find(path) else {
+    let Some(mut directory) = Folder::find(path) else {
         bail!(
-            "{} is no data folder of etcd: there is no member/snap/db in it, nor a log in member/wal",
+            "{} is not an etcd data directory: it has neither member/snap/db nor a log in member/wal",
             path.display()
         )
     };
     if let Some(wal) = &migrate.wal_dir {
-        folder = folder.with_wal(wal);
+        directory = directory.with_wal(wal);
     }
-    let holding = folder.read(if migrate.uncommitted { Until::End } else { Until::Committed })?;
+    let holding = directory.read(if migrate.uncommitted { Until::End } else { Until::Committed })?;
     let (store, contents) = (holding.store, holding.contents);
     say(&format!(
         "{}: member {:x} of the etcd cluster {:x}: revision {}, {} keys, {} leases, {} users",
@@ -98,7 +98,7 @@ fn read_folder(migrate: &Migrate, path: &Path, destination: &Destination) -> Res
     ));
     if holding.beyond > 0 {
         say(&format!(
-            "{} entries more may or may not have been committed: other members know. If there are none left, --uncommitted uses these entries, too",
+            "{} more entries may or may not have been committed; check the other members. If none are left, --uncommitted includes these entries",
             holding.beyond
         ));
     }

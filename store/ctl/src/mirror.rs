@@ -41,10 +41,10 @@ const TELL_EVERY: Duration = Duration::from_secs(30);
 pub struct Mirror {
     /// The endpoint of the other cluster
     destination: String,
-    /// Copy only the keys that begin with this
+    /// Copy only the keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
-    /// Put this in place of --prefix
+    /// Replace --prefix with this at the destination
     #[arg(long)]
     dest_prefix: Option<String>,
     /// Leave --prefix out at the destination
@@ -53,13 +53,13 @@ pub struct Mirror {
     /// Copy only the changes from this revision on; 0: everything
     #[arg(long, default_value_t = 0, value_parser = value_parser!(i64).range(0..), allow_negative_numbers = true)]
     rev: i64,
-    /// Put so many changes into one transaction at most
+    /// Maximum number of changes in one transaction
     #[arg(long, default_value_t = 128, value_parser = value_parser!(u64).range(1..))]
     max_txn_ops: u64,
-    /// Trust the destination with a certificate from these authorities
+    /// Verify the destination's certificate with these CAs
     #[arg(long, value_name = "FILE")]
     dest_cacert: Option<PathBuf>,
-    /// Show this certificate to the destination
+    /// Client certificate for the destination
     #[arg(long, value_name = "FILE", requires = "dest_key")]
     dest_cert: Option<PathBuf>,
     /// The key of --dest-cert

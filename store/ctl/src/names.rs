@@ -38,7 +38,7 @@ struct Etcdctl {
 enum EtcdctlCommand {
     #[command(flatten)]
     Client(Command),
-    /// Check what the cluster can carry
+    /// Check the performance of the cluster
     #[command(subcommand)]
     Check(Check),
     /// List the flags that every command takes
@@ -94,11 +94,11 @@ fn complete<P: CommandFactory>(shell: clap_complete::Shell, name: &str) -> ExitC
     ExitCode::SUCCESS
 }
 
-/// Administration of snapshots and data folders without a running member
+/// Administration of snapshots and data directories without a running member
 #[derive(Parser)]
 #[command(name = "etcdutl", disable_version_flag = true, args_override_self = true)]
 struct Etcdutl {
-    /// How results are printed
+    /// Output format
     #[arg(short = 'w', long, global = true, value_enum, default_value = "simple")]
     write_out: Format,
     #[command(subcommand)]
@@ -118,9 +118,9 @@ enum EtcdutlCommand {
         #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
         rev: i64,
     },
-    /// Read the data folder of a stopped member; it never has anything to defragment
+    /// Verify the data directory of a stopped member; Synod needs no defragmentation
     Defrag {
-        /// The data folder
+        /// The data directory
         #[arg(long)]
         data_dir: PathBuf,
     },
@@ -140,7 +140,7 @@ enum Offline {
         /// The file
         file: PathBuf,
     },
-    /// Prepare a member's data folder from a snapshot
+    /// Prepare a member's data directory from a snapshot
     Restore {
         /// The file
         file: PathBuf,
@@ -177,11 +177,11 @@ pub fn etcdutl(words: Vec<OsString>) -> ExitCode {
     })
 }
 
-fn defrag(folder: &Path) -> Result<ExitCode> {
-    let found = examine(folder)?.everything;
-    let folder = folder.display();
+fn defrag(directory: &Path) -> Result<ExitCode> {
+    let found = examine(directory)?.everything;
+    let directory = directory.display();
     print::say(&format!(
-        "finished defragmenting directory[{folder}]: sound up to revision {}, with nothing to free",
+        "finished defragmenting directory[{directory}]: intact up to revision {}, with nothing to free",
         found.revision
     ));
     Ok(ExitCode::SUCCESS)

@@ -17,7 +17,7 @@ const LISTENER_WAIT: Duration = Duration::from_secs(5);
 /// The flags.
 #[derive(Args, Debug)]
 pub(super) struct Options {
-    /// Show this token instead of logging in with --user
+    /// Send this token instead of logging in with --user
     #[arg(long, global = true, env = "ETCDCTL_AUTH_JWT_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     auth_jwt_token: Option<String>,
     /// Print the flags, and every attempt to connect, to standard error
@@ -26,7 +26,7 @@ pub(super) struct Options {
     /// Domain whose SRV records are the endpoints
     #[arg(short, long, global = true, env = "ETCDCTL_DISCOVERY_SRV", value_name = "DOMAIN")]
     discovery_srv: Option<String>,
-    /// What stands behind the service's name in these records
+    /// Suffix of the service name in these records
     #[arg(
         long,
         global = true,
@@ -43,15 +43,15 @@ pub(super) struct Options {
     #[arg(long, global = true, env = "ETCDCTL_INSECURE_TRANSPORT", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = ArgAction::Set)]
     insecure_transport: bool,
     /// Probe a connection after this time without traffic
-    #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIME", value_name = "SPAN", default_value = "2s", value_parser = seconds)]
+    #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIME", value_name = "DURATION", default_value = "2s", value_parser = seconds)]
     keepalive_time: f64,
-    /// Give a connection up that does not answer probes for this time
-    #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIMEOUT", value_name = "SPAN", default_value = "6s", value_parser = seconds)]
+    /// Close a connection that does not answer probes for this time
+    #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIMEOUT", value_name = "DURATION", default_value = "6s", value_parser = seconds)]
     keepalive_timeout: f64,
-    /// Largest response to take, in bytes; 0: any
+    /// Largest response to accept, in bytes; 0: any
     #[arg(long, global = true, env = "ETCDCTL_MAX_RECV_BYTES", value_name = "BYTES", default_value_t = 0)]
     max_recv_bytes: usize,
-    /// Largest request to send, in bytes; 0: any that the server takes
+    /// Largest request to send, in bytes; 0: any that the server accepts
     #[arg(long, global = true, env = "ETCDCTL_MAX_REQUEST_BYTES", value_name = "BYTES", default_value_t = 0)]
     max_request_bytes: usize,
 }

@@ -46,7 +46,7 @@ fn check(written: io::Result<()>) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::exit(0),
         Err(error) => {
-            eprintln!("synod: the answer cannot be written: {error}");
+            eprintln!("synod: cannot write the output: {error}");
             std::process::exit(1);
         }
     }

@@ -13,10 +13,10 @@ use super::usage::Usage;
 /// TLS for the connections; the flags are etcdctl's.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Security {
-    /// Trust servers with a certificate from these authorities [default: those that this machine trusts]
+    /// Verify server certificates with these CAs [default: the system's CAs]
     #[arg(long, global = true, env = "ETCDCTL_CACERT", value_name = "FILE", help_heading = "Cluster")]
     cacert: Option<PathBuf>,
-    /// Show this certificate to servers
+    /// Client certificate
     #[arg(id = "tls-cert", long = "cert", global = true)]
     #[arg(env = "ETCDCTL_CERT", value_name = "FILE", help_heading = "Cluster")]
     cert: Option<PathBuf>,
@@ -24,7 +24,7 @@ pub struct Security {
     #[arg(id = "tls-key", long = "key", global = true)]
     #[arg(env = "ETCDCTL_KEY", value_name = "FILE", help_heading = "Cluster")]
     key: Option<PathBuf>,
-    /// Do not check servers' certificates: anybody may pose as the cluster
+    /// Do not verify server certificates; anyone can then impersonate the cluster
     #[arg(long, global = true, env = "ETCDCTL_INSECURE_SKIP_TLS_VERIFY", help_heading = "Cluster")]
     insecure_skip_tls_verify: bool,
     /// TLS is wanted, although no other flag asks for it.
@@ -72,7 +72,7 @@ impl Security {
             (Some(cert), Some(key)) => Some((cert.clone(), key.clone())),
             (None, None) => None,
             _ => {
-                return Err(Usage("--cert and --key belong together: set both, or neither".to_owned()).into());
+                return Err(Usage("--cert and --key must be set together".to_owned()).into());
             }
         };
         let files = ClientFiles {

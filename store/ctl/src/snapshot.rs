@@ -35,11 +35,11 @@ pub enum Snapshot {
         /// The file
         file: PathBuf,
     },
-    /// Create a new cluster from a saved snapshot: prepares the data folder of one member
+    /// Create a new cluster from a saved snapshot: prepares the data directory of one member
     ///
     /// Run it once for each member, with the same file and the flags that the member will be served with; then serve
     /// them. Keys, revisions, leases and users are kept; the members of the old cluster are not. Snapshots of etcd can be
-    /// restored, too. A storage file that was copied from a data folder has no hash: `--skip-hash-check`.
+    /// restored, too. A storage file that was copied from a data directory has no hash: `--skip-hash-check`.
     ///
     /// If clients have continued since the snapshot was saved, raise the revision above what they have seen, by the
     /// same number on every member: `--bump-revision N --mark-compacted`. Their watches then end as compacted, and they
@@ -180,7 +180,7 @@ fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
     let (mut bump, mut marks, mut skips, mut others) = (0, false, false, Vec::new());
     let switch = |name: &str, value: Option<&str>| {
         let value = value.unwrap_or("true");
-        value.parse().map_err(|_| Usage(format!("--{name}={value}: allowed is true or false")))
+        value.parse().map_err(|_| Usage(format!("--{name}={value}: expected true or false")))
     };
     let mut words = flags.iter();
     while let Some(word) = words.next() {
@@ -189,9 +189,9 @@ fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
         match name {
             "bump-revision" => {
                 let value = value.or_else(|| words.next().map(String::as_str)).unwrap_or_default();
-                bump = value.parse().map_err(|_| {
-                    Usage(format!("--bump-revision={value}: allowed is a whole number from 0"))
-                })?;
+                bump = value
+                    .parse()
+                    .map_err(|_| Usage(format!("--bump-revision={value}: expected a whole number from 0")))?;
             }
             "mark-compacted" => marks = switch(name, value)?,
             "skip-hash-check" => skips = switch(name, value)?,
@@ -204,8 +204,7 @@ fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
     match marks == (bump > 0) {
         true => Ok((RestoreFlags { bump, hash }, others)),
         false => {
-            let why =
-                "--bump-revision and --mark-compacted go together: what lies between the revisions never was";
+            let why = "--bump-revision and --mark-compacted must be set together, because the skipped revisions do not exist";
             Err(Usage(why.to_owned()).into())
         }
     }
@@ -221,7 +220,7 @@ fn restore(file: &Path, flags: &[String]) -> Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
     };
-    // etcdutl's folder is the one that etcd uses without --data-dir.
+    // etcdutl's directory is the one that etcd uses without --data-dir.
     let suffix = if Style::get().is_etcdctl { "etcd" } else { member_flags::DIRECTORY_SUFFIX };
     let settings = Settings::from_values(&values, suffix)?;
     restore::restore(&settings, &Image::open(file, hash)?, bump)?;

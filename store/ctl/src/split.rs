@@ -31,7 +31,7 @@ pub(super) fn check_flags(values: &Values) -> Result<()> {
         None => return Ok(()),
     };
     Err(Usage(format!(
-        "--{flag}: a migration founds one new cluster of all members; remove this flag, and {SAME_LIST}"
+        "--{flag}: a migration creates one new cluster of all members; remove this flag, and {SAME_LIST}"
     ))
     .into())
 }

@@ -62,7 +62,7 @@ pub struct Target {
     /// Print bytes and IDs in hexadecimal
     #[arg(long, global = true, env = "ETCDCTL_HEX", help_heading = "Cluster")]
     pub hex: bool,
-    /// Timeout for connecting to each endpoint [default: its part of --command-timeout]
+    /// Timeout for connecting to each endpoint [default: an equal share of --command-timeout]
     #[arg(long, global = true, value_parser = seconds, env = "ETCDCTL_DIAL_TIMEOUT", value_name = "SECONDS", help_heading = "Cluster")]
     pub dial_timeout: Option<f64>,
     /// The TLS flags.
@@ -78,7 +78,7 @@ pub struct Target {
 pub(super) fn seconds(word: &str) -> Result<f64, String> {
     let plain = word.parse().ok().filter(|seconds: &f64| seconds.is_finite());
     let seconds = plain.or_else(|| Some(synod_front::values::duration("", word).ok()?.as_secs_f64()));
-    seconds.ok_or_else(|| "allowed is a span such as 10, 10s, 500ms or 1m".to_owned())
+    seconds.ok_or_else(|| "expected a duration such as 10, 10s, 500ms or 1m".to_owned())
 }
 
 /// An endpoint `HOST:PORT`. The host name is resolved for each new connection.
@@ -172,7 +172,7 @@ impl Connection {
     pub(super) fn new(target: &Target) -> Result<Connection> {
         if !(0.001..=86_400.0).contains(&target.command_timeout) {
             let why =
-                format!("--command-timeout={}: allowed is 0.001 to 86400 seconds", target.command_timeout);
+                format!("--command-timeout={}: expected 0.001 to 86400 seconds", target.command_timeout);
             return Err(Usage(why).into());
         }
         // A list that a script has joined often ends with a comma.
@@ -222,7 +222,7 @@ impl Connection {
                 let all: Vec<String> = endpoints.iter().map(Endpoint::to_string).collect();
                 let reasons: Vec<String> = reasons.iter().map(|reason| format!("{reason:#}")).collect();
                 return Err(timed_out(format!(
-                    "is a member running at {}? (--endpoints says where): {}",
+                    "is a member running at {}? (see --endpoints): {}",
                     all.join(", "),
                     reasons.join("; ")
                 )));
@@ -344,7 +344,7 @@ impl Connection {
 /// The error of a read that has timed out.
 pub(super) fn no_answer(client: &Client, limit: Duration) -> anyhow::Error {
     timed_out(format!(
-        "no answer from {} in {limit:?}: is there a majority of members? (--command-timeout waits longer)",
+        "no answer from {} in {limit:?}: the member may have no quorum; check that a majority of members is running, or raise --command-timeout",
         client.endpoint()
     ))
 }
@@ -399,22 +399,20 @@ pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
                 () if is_no_quorum(&words) => {
                     " (the member has no quorum: a majority of members must be running and reach each other)"
                 }
-                () if words.contains("has been compacted") => {
-                    " (that part of the history was given up; ask for a later revision, or for none)"
-                }
+                () if words.contains("has been compacted") => " (request a later revision, or omit --rev)",
                 () if words.contains("future revision") => {
-                    " (the store is not there yet; does the number come from another cluster?)"
+                    " (the store has not reached that revision; is it from another cluster?)"
                 }
                 () if words.contains("lease not found") => {
-                    " (it was revoked, or its time is over; `synod lease list` tells which there are)"
+                    " (it was revoked or has expired; `synod lease list` shows the leases)"
                 }
-                () if words.contains("member not found") => " (`synod member list` tells which there are)",
+                () if words.contains("member not found") => " (`synod member list` shows the members)",
                 () if words.contains("user name is empty") => {
-                    " (the cluster asks who you are: --user NAME, or the variables ETCDCTL_USER and ETCDCTL_PASSWORD)"
+                    " (authentication is enabled: set --user NAME, or the variables ETCDCTL_USER and ETCDCTL_PASSWORD)"
                 }
                 () if words.contains("request timed out") => undecided,
                 () if words.contains("database space exceeded") => {
-                    " (remove what is not needed, compact, then `synod alarm disarm`; or start the members with a larger --quota-backend-bytes)"
+                    " (delete unneeded keys, compact, then `synod alarm disarm`; or start the members with a larger --quota-backend-bytes)"
                 }
                 () => "",
             };

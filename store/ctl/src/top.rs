@@ -40,7 +40,7 @@ pub struct Top {
 
 pub(super) async fn run(connection: &Connection, top: &Top) -> Result<ExitCode> {
     if !(0.1..=3600.0).contains(&top.every) {
-        bail!("--every={}: allowed is 0.1 to 3600 seconds", top.every);
+        bail!("--every={}: expected 0.1 to 3600 seconds", top.every);
     }
     let every = Duration::from_secs_f64(top.every);
     if top.once {
@@ -53,10 +53,10 @@ pub(super) async fn run(connection: &Connection, top: &Top) -> Result<ExitCode> 
         return Ok(if silent { ExitCode::FAILURE } else { ExitCode::SUCCESS });
     }
     if !std::io::stdout().is_terminal() {
-        bail!("standard output is no terminal; --once prints one table");
+        bail!("standard output is not a terminal; --once prints one table");
     }
     if std::env::var_os("TERM").is_none_or(|name| name == "dumb") {
-        bail!("this terminal cannot be drawn on, says TERM; --once prints one table");
+        bail!("this terminal does not support full-screen output (see TERM); --once prints one table");
     }
     let mut ends = Ends::new()?;
     let mut terminal = ratatui::try_init().context("the terminal cannot be used")?;

@@ -34,8 +34,8 @@ use super::{kv, print};
 /// The prompts for the three parts.
 const PARTS: [&str; 3] = [
     "comparisons, like mod(\"key\") = \"0\"; an empty line ends them:",
-    "what is done when all of them hold: put, get, del:",
-    "what is done otherwise:",
+    "operations if all comparisons hold (put, get, del):",
+    "operations otherwise:",
 ];
 
 const ETCDCTL_PARTS: [&str; 3] =
@@ -172,7 +172,7 @@ fn comparison(line: &str) -> Result<pb::Compare> {
         "!=" => CompareResult::NotEqual,
         ">" => CompareResult::Greater,
         "<" => CompareResult::Less,
-        other => bail!("'{other}' compares nothing: allowed is = != < >"),
+        other => bail!("'{other}' is not a comparison operator: expected = != < >"),
     };
     let number = || value.parse::<i64>().map_err(|_| anyhow!("'{value}' is not a whole number"));
     let (target, union) = match target.trim() {
@@ -184,7 +184,7 @@ fn comparison(line: &str) -> Result<pb::Compare> {
             let lease = print::parse_hex(&value).map_err(|why| anyhow!(why))?;
             (CompareTarget::Lease, TargetUnion::Lease(lease as i64))
         }
-        other => bail!("'{other}' cannot be compared: allowed is value, create, mod, version, lease"),
+        other => bail!("'{other}' cannot be compared: expected value, create, mod, version, lease"),
     };
     Ok(pb::Compare {
         result: result.into(),
@@ -202,13 +202,13 @@ fn operation(line: &str) -> Result<pb::RequestOp> {
         let why: Vec<&str> = wrong.lines().take_while(|line| !line.is_empty()).flat_map(str::split_whitespace).collect();
         let why = why.join(" ");
         anyhow!(
-            "'{line}' is no operation: {}; allowed is put KEY VALUE, get KEY [END], del KEY [END], with these commands' flags",
+            "'{line}' is not an operation: {}; expected put KEY VALUE, get KEY [END], del KEY [END], with these commands' flags",
             why.trim_start_matches("error: ")
         )
     })?;
     let request = match operation {
         Operation::Put(put) => {
-            let missing = || Err(anyhow!("'{line}' wants a VALUE: standard input is the transaction itself"));
+            let missing = || Err(anyhow!("'{line}' needs a VALUE: standard input is the transaction itself"));
             Request::RequestPut(put.request(missing)?)
         }
         Operation::Get { select, consistency } => {
@@ -245,12 +245,12 @@ mod tests {
     fn errors_name_their_line() {
         let error_of = |text: &str| format!("{:#}", parse(text).unwrap_err());
         assert!(error_of("k = 3").starts_with("line 1: 'k = 3' is not a comparison"));
-        assert!(error_of("mod(\"k\") ~ \"1\"").contains("allowed is = != < >"));
+        assert!(error_of("mod(\"k\") ~ \"1\"").contains("expected = != < >"));
         assert!(error_of("mod(\"k\") > \"x\"").contains("not a whole number"));
-        assert!(error_of("size(\"k\") > \"1\"").contains("allowed is value"));
+        assert!(error_of("size(\"k\") > \"1\"").contains("expected value"));
         assert!(error_of("\n\nput k").starts_with("line 3: 'put k' wants a VALUE"));
         assert!(error_of("\nget k --limit x").contains("invalid value 'x' for '--limit"));
-        assert!(error_of("\nswap a b").contains("allowed is put KEY VALUE"));
+        assert!(error_of("\nswap a b").contains("expected put KEY VALUE"));
         assert!(error_of("\n\nput k \"v").contains("quote"));
         assert!(error_of("\n\n\n\nget a").contains("fourth"));
     }

@@ -21,25 +21,25 @@ const ROOT: &str = "root";
 /// `synod auth`
 #[derive(Subcommand)]
 pub enum Auth {
-    /// Ask every client who it is; needs a user root, who gets the role root
+    /// Enable authentication; needs a user root, who gets the role root
     Enable,
-    /// Let everybody do everything
+    /// Disable authentication
     Disable,
-    /// Whether authentication is enabled
+    /// Print whether authentication is enabled
     Status,
 }
 
 /// `synod user`
 #[derive(Subcommand)]
 pub enum User {
-    /// Add a user; without a password it is asked for
+    /// Add a user; prompts for the password if none is given
     Add {
         /// Name, or NAME:PASSWORD
         name: String,
         /// Password of the new user
         #[arg(long, conflicts_with = "no_password")]
         new_user_password: Option<String>,
-        /// Let the user in by its certificate only
+        /// Create the user without a password, for certificate authentication only
         #[arg(long)]
         no_password: bool,
         /// Ask for the password at the terminal; =false reads it from standard input as it is

@@ -66,7 +66,7 @@ pub struct Watch {
 #[command(no_binary_name = true, disable_help_flag = true, disable_help_subcommand = true)]
 enum Line {
     Watch(Watch),
-    /// Ask each watch how far it has come
+    /// Request a progress notification for each watch
     Progress,
 }
 
@@ -160,7 +160,7 @@ fn cancelled(connection: &Connection, answer: &pb::WatchResponse) -> Result<()> 
     match (Style::get().is_etcdctl, compacted) {
         (false, 0) => bail!("the watch was cancelled: {reason}"),
         (false, _) => bail!(
-            "the watch was cancelled: the history before revision {compacted} was given up; begin there, with --rev={compacted}"
+            "the watch was cancelled: the history before revision {compacted} was compacted; start there, with --rev={compacted}"
         ),
         (true, 0) => eprintln!("watch was canceled ({reason})"),
         (true, _) => eprintln!("watch was canceled (etcdserver: mvcc: required revision has been compacted)"),

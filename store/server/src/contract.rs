@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use synod_member::contract::{self, Format};
 use synod_member::protocol;
 
-/// Print the guarantees of each protocol, by call and consistency level, and what it refuses
+/// Print what each protocol guarantees and supports
 #[derive(Args)]
 pub struct Options {
     /// Only this protocol

@@ -1,6 +1,6 @@
 //! `synod demo`: several members in one process, with any protocol.
 //!
-//! The data folder is printed and kept. The peer ports are part of the cluster's identity, so they are chosen once and
+//! The data directory is printed and kept. The peer ports are part of the cluster's identity, so they are chosen once and
 //! stored there; the client ports may change between runs.
 
 use std::collections::BTreeMap;
@@ -29,13 +29,13 @@ pub struct Options {
     /// Number of members [default: the protocol's usual size]
     #[arg(long, value_name = "COUNT")]
     members: Option<usize>,
-    /// Data folder [default: synod/demo in the user's data folder]
-    #[arg(long, value_name = "FOLDER")]
+    /// Data directory [default: synod/demo in the user's data directory]
+    #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Log level: error, warn, info or debug [default: warn]
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
-    /// Lose the last member five seconds after the start, to see how the others go on
+    /// Stop the last member after five seconds, to see the others continue
     #[arg(long)]
     lose: bool,
     #[command(flatten)]
@@ -56,7 +56,7 @@ impl Args for ProtocolFlags {
             seen.push(flag.name);
             let help = format!("{} [of {}]", flag.help, protocol::owners(flag.name).join(", "));
             let argument = Arg::new(flag.name).long(flag.name).value_name("VALUE").help(help);
-            command = command.arg(argument.help_heading("Flags that some protocols have for themselves"));
+            command = command.arg(argument.help_heading("Protocol-specific flags"));
         }
         command
     }
@@ -114,26 +114,27 @@ pub fn run(options: &Options) -> ExitCode {
 fn try_run(options: &Options) -> Result<()> {
     let level = options.log_level.as_deref().unwrap_or("warn");
     if !["error", "warn", "info", "debug"].contains(&level) {
-        bail!("--log-level={level}: allowed is error, warn, info or debug");
+        bail!("--log-level={level}: expected error, warn, info or debug");
     }
     logging::start(level, LogFormat::Console, LogOutput::Stderr);
     let served = protocol::find(options.protocol.as_deref().unwrap_or("raft"))?;
     let count = options.members.unwrap_or(served.row.sizes.usual);
     if !(1..=MEMBERS_MAX).contains(&count) {
-        bail!("--members={count}: allowed is a whole number from 1 to {MEMBERS_MAX}");
+        bail!("--members={count}: expected a whole number from 1 to {MEMBERS_MAX}");
     }
     served.row.check_size(count).with_context(|| format!("--members={count}"))?;
-    let folder = options.data_dir.clone().unwrap_or_else(|| default_folder(served));
-    fs::create_dir_all(&folder).with_context(|| format!("cannot make the folder {}", folder.display()))?;
-    let peers = peer_ports(&folder, count)?;
+    let directory = options.data_dir.clone().unwrap_or_else(|| default_folder(served));
+    fs::create_dir_all(&directory)
+        .with_context(|| format!("cannot create the directory {}", directory.display()))?;
+    let peers = peer_ports(&directory, count)?;
     let clients = free_ports(&preferred(CLIENT_PORT, count), &peers).context("no free ports for clients")?;
     let settings: Result<Vec<_>> =
-        (0..count).map(|i| settings(options, served, &folder, i, &peers, &clients)).collect();
+        (0..count).map(|i| settings(options, served, &directory, i, &peers, &clients)).collect();
     let settings = settings?;
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let greeting = greeting(&settings[0], &folder, &clients);
+        let greeting = greeting(&settings[0], &directory, &clients);
         let mut members: Vec<Member> = settings.into_iter().map(Member::start).collect();
         tokio::spawn(stop_on_signals(members.iter().map(Member::stopper).collect()));
         let ready: Vec<_> = members.iter_mut().filter_map(Member::take_ready).collect();
@@ -149,7 +150,7 @@ fn try_run(options: &Options) -> Result<()> {
                 tokio::time::sleep(LOST_AFTER).await;
                 lost.stop();
                 println!(
-                    "\n{} is gone. Does the cluster still answer? Starting again brings it back.",
+                    "\n{} has stopped. Check whether the cluster still responds. Restart the demo to bring it back.",
                     name(count - 1)
                 );
             }
@@ -164,7 +165,7 @@ fn try_run(options: &Options) -> Result<()> {
         }
         match trouble {
             None => {
-                println!("All members have ended in good order. Starting again finds the data.");
+                println!("All members have stopped cleanly. The data is kept for the next start.");
                 Ok(())
             }
             Some(wrong) => Err(wrong.into()),
@@ -175,26 +176,26 @@ fn try_run(options: &Options) -> Result<()> {
 fn default_folder(served: &ServedProtocol) -> PathBuf {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let data = variable("XDG_DATA_HOME").or_else(|| variable("HOME").map(|home| home.join(".local/share")));
-    let folder = match served.row.name {
+    let directory = match served.row.name {
         "raft" => "demo".to_owned(),
         other => format!("demo-{other}"),
     };
-    data.unwrap_or_else(std::env::temp_dir).join("synod").join(folder)
+    data.unwrap_or_else(std::env::temp_dir).join("synod").join(directory)
 }
 
 /// The peer ports: those of the first run, or free ones, which are then stored.
-fn peer_ports(folder: &Path, count: usize) -> Result<Vec<u16>> {
-    let file = folder.join(PORTS_FILE);
+fn peer_ports(directory: &Path, count: usize) -> Result<Vec<u16>> {
+    let file = directory.join(PORTS_FILE);
     match fs::read_to_string(&file) {
         Ok(text) => {
             let ports: Result<Vec<u16>, _> = text.split_whitespace().map(str::parse).collect();
             let Ok(ports) = ports else {
-                bail!("{} does not hold ports: delete the folder to start afresh", file.display());
+                bail!("{} does not list ports: delete the directory to start a new cluster", file.display());
             };
             if ports.len() != count {
                 bail!(
-                    "the data in {} belongs to {} members, not to {count}: say --members={} or choose another --data-dir",
-                    folder.display(),
+                    "the data in {} belongs to {} members, not to {count}: use --members={} or choose another --data-dir",
+                    directory.display(),
                     ports.len(),
                     ports.len()
                 );
@@ -202,8 +203,8 @@ fn peer_ports(folder: &Path, count: usize) -> Result<Vec<u16>> {
             if let Some(taken) = ports.iter().find(|port| !is_free(**port)) {
                 bail!(
                     "port {taken} is in use, and the data in {} belongs to it: is another demo running? \
-                     (--data-dir chooses another folder)",
-                    folder.display()
+                     (--data-dir selects another directory)",
+                    directory.display()
                 );
             }
             Ok(ports)
@@ -251,7 +252,7 @@ fn name(i: usize) -> String {
 fn settings(
     options: &Options,
     served: &ServedProtocol,
-    folder: &Path,
+    directory: &Path,
     i: usize,
     peers: &[u16],
     clients: &[u16],
@@ -262,7 +263,7 @@ fn settings(
     let peer = format!("http://127.0.0.1:{}", peers[i]);
     let flags = BTreeMap::from([
         ("name", name(i)),
-        ("data-dir", folder.join(name(i)).to_string_lossy().into_owned()),
+        ("data-dir", directory.join(name(i)).to_string_lossy().into_owned()),
         ("listen-client-urls", client.clone()),
         ("advertise-client-urls", client),
         ("listen-peer-urls", peer.clone()),
@@ -277,7 +278,7 @@ fn settings(
     }
     if served.row.flags.iter().any(|flag| flag.name == "pbft-key") {
         let names: Vec<String> = (0..peers.len()).map(name).collect();
-        for (flag, value) in keygen::flags_for(&name(i), &names, &folder.join("keys"))? {
+        for (flag, value) in keygen::flags_for(&name(i), &names, &directory.join("keys"))? {
             values.set(flag, &value)?;
         }
     }
@@ -287,7 +288,7 @@ fn settings(
     Ok(Settings::from_values(&values, "synod")?)
 }
 
-fn greeting(settings: &Settings, folder: &Path, clients: &[u16]) -> String {
+fn greeting(settings: &Settings, directory: &Path, clients: &[u16]) -> String {
     let row = &settings.protocol.row;
     let survives = match (row.losses_max)(clients.len()) {
         0 => "needs all of them".to_owned(),
@@ -315,11 +316,11 @@ fn greeting(settings: &Settings, folder: &Path, clients: &[u16]) -> String {
          \n  {synod} get greeting{stale}\
          \n  {synod} watch --prefix g\n\
          \nSee the members live: http://{first}/dashboard\
-         \nLose one of them:     Ctrl-C, then {synod} demo --lose\
+         \nStop one of them:     Ctrl-C, then {synod} demo --lose\
          \nEvery etcd v3 client works as well.\n\
-         \nCtrl-C ends it; starting it again finds the data. To start afresh, delete the data folder.",
+         \nCtrl-C stops the demo and keeps its data. To start a new cluster, delete the data directory.",
         if count == 1 { "" } else { "s" },
         endpoints.iter().map(|endpoint| format!("http://{endpoint}")).collect::<Vec<_>>().join("  "),
-        folder.display(),
+        directory.display(),
     )
 }

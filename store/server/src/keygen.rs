@@ -19,8 +19,8 @@ pub struct Options {
     /// Names of the members, as in --initial-cluster
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// Folder for NAME.key (the secret key of each member) and pbft.keys (all public keys)
-    #[arg(long, value_name = "FOLDER")]
+    /// Directory for NAME.key (the secret key of each member) and pbft.keys (all public keys)
+    #[arg(long, value_name = "DIR")]
     into: PathBuf,
 }
 
@@ -29,7 +29,7 @@ pub fn run(options: &Options) -> ExitCode {
     match make(&options.names, &options.into) {
         Ok(()) => {
             println!(
-                "Made {} secret key(s) and {}. Give each member its own NAME.key, as --pbft-key, and all of them pbft.keys, as \
+                "Created {} secret key(s) and {}. Give each member its own NAME.key, as --pbft-key, and all of them pbft.keys, as \
                  --pbft-peers-keys.",
                 options.names.len(),
                 options.into.join(PUBLIC).display()
@@ -46,17 +46,18 @@ pub fn run(options: &Options) -> ExitCode {
 /// The name of the file with the public keys.
 const PUBLIC: &str = "pbft.keys";
 
-fn make(names: &[String], folder: &Path) -> Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("cannot make the folder {}", folder.display()))?;
-    let public = folder.join(PUBLIC);
+fn make(names: &[String], directory: &Path) -> Result<()> {
+    fs::create_dir_all(directory)
+        .with_context(|| format!("cannot create the directory {}", directory.display()))?;
+    let public = directory.join(PUBLIC);
     let mut keys = if public.exists() { read_public(&public)? } else { BTreeMap::new() };
     for name in names {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         if name.is_empty() || name.starts_with('.') || !name.chars().all(is_plain) {
-            bail!("'{name}' is no name for a file: allowed are letters, digits, '-', '_' and '.'");
+            bail!("'{name}' is not a valid file name: use letters, digits, '-', '_' and '.'");
         }
-        let path = folder.join(format!("{name}.key"));
-        let (secret, key) = generate().context("there is no randomness")?;
+        let path = directory.join(format!("{name}.key"));
+        let (secret, key) = generate().context("cannot get random bytes")?;
         write_secret(&path, &secret).with_context(|| format!("cannot write {}", path.display()))?;
         keys.insert(name.clone(), key);
     }
@@ -64,13 +65,17 @@ fn make(names: &[String], folder: &Path) -> Result<()> {
 }
 
 /// The flags for the key files of a member; generates the keys if they do not exist.
-pub(crate) fn flags_for(name: &str, names: &[String], folder: &Path) -> Result<[(&'static str, String); 2]> {
-    if !folder.join(PUBLIC).exists() {
-        make(names, folder)?;
+pub(crate) fn flags_for(
+    name: &str,
+    names: &[String],
+    directory: &Path,
+) -> Result<[(&'static str, String); 2]> {
+    if !directory.join(PUBLIC).exists() {
+        make(names, directory)?;
     }
     let text = |path: PathBuf| path.to_string_lossy().into_owned();
     Ok([
-        ("pbft-key", text(folder.join(format!("{name}.key")))),
-        ("pbft-peers-keys", text(folder.join(PUBLIC))),
+        ("pbft-key", text(directory.join(format!("{name}.key")))),
+        ("pbft-peers-keys", text(directory.join(PUBLIC))),
     ])
 }

@@ -49,9 +49,9 @@ impl LogFile {
         let now = now.replace(':', "-").chars().take("2006-01-02T15-04-05.000".len()).collect::<String>();
         fs::rename(&self.path, self.path.with_file_name(format!("{stem}{now}{extension}")))?;
         *self = LogFile::open(&self.path, self.rotation)?;
-        let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty());
+        let directory = self.path.parent().filter(|directory| !directory.as_os_str().is_empty());
         let mut old = Vec::new();
-        for entry in fs::read_dir(folder.unwrap_or(Path::new(".")))?.flatten() {
+        for entry in fs::read_dir(directory.unwrap_or(Path::new(".")))?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             let time = name.strip_prefix(&stem).and_then(|rest| rest.strip_suffix(&extension));
             if time
@@ -101,18 +101,19 @@ mod tests {
     /// A full file is renamed, and of the old ones the newest stay.
     #[test]
     fn files_are_rotated() {
-        let folder = std::env::temp_dir().join(format!("synod-log-{}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a folder");
+        let directory = std::env::temp_dir().join(format!("synod-log-{}", std::process::id()));
+        fs::create_dir_all(&directory).expect("a directory");
         let rotation = Rotation { bytes_max: 10, age_max: None, files_max: Some(2) };
-        let mut log = LogFile::open(&folder.join("a.log"), Some(rotation)).expect("a file");
+        let mut log = LogFile::open(&directory.join("a.log"), Some(rotation)).expect("a file");
         for line in ["one 567\n", "two 567\n", "three 7\n", "four 67\n"] {
             log.write_all(line.as_bytes()).expect("written");
             std::thread::sleep(std::time::Duration::from_millis(2));
         }
-        let mut names: Vec<_> = fs::read_dir(&folder).expect("listed").flatten().map(|e| e.path()).collect();
+        let mut names: Vec<_> =
+            fs::read_dir(&directory).expect("listed").flatten().map(|e| e.path()).collect();
         names.sort();
         let texts: Vec<_> = names.iter().map(|path| fs::read_to_string(path).expect("read")).collect();
         assert_eq!(texts, ["two 567\n", "three 7\n", "four 67\n"], "{names:?}");
-        fs::remove_dir_all(folder).expect("removed");
+        fs::remove_dir_all(directory).expect("removed");
     }
 }

@@ -119,7 +119,7 @@ where
     }
 }
 
-/// Where the line was logged: the file with its folder, and the line in it.
+/// Where the line was logged: the file with its directory, and the line in it.
 fn caller(metadata: &tracing::Metadata<'_>) -> String {
     let file = metadata.file().unwrap_or_default();
     let from = file.rmatch_indices(['/', '\\']).nth(1).map_or(0, |(at, _)| at + 1);

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use crate::{logging, notify};
 use synod_ctl::target::{Target, address_and_host};
 
-/// Serve etcd clients from a PBFT cluster without trusting any single member
+/// Serve clients from a PBFT cluster, trusting no single member
 ///
 /// An ordinary client trusts the member that it is connected to. The proxy runs on the client's machine, asks all
 /// members listed in --endpoints, and answers only what f + 1 of them have signed alike; --command-timeout limits how
@@ -38,7 +38,7 @@ pub struct Options {
     /// The key of --cert-file
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     key_file: Option<PathBuf>,
-    /// Clients must show a certificate from these authorities
+    /// Require client certificates from these CAs
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
     /// Seconds without agreement after which a request is sent to the next member, too
@@ -66,17 +66,17 @@ pub fn run(target: &Target, options: &Options) -> ExitCode {
 fn settings(target: &Target, options: &Options) -> Result<Settings> {
     let span = |flag: &str, seconds: f64| match seconds {
         0.001..=3600.0 => Ok(Duration::from_secs_f64(seconds)),
-        _ => bail!("--{flag}={seconds}: allowed is 0.001 to 3600 seconds"),
+        _ => bail!("--{flag}={seconds}: expected 0.001 to 3600 seconds"),
     };
     if !["error", "warn", "info", "debug"].contains(&options.log_level.as_str()) {
-        bail!("--log-level={}: allowed is error, warn, info or debug", options.log_level);
+        bail!("--log-level={}: expected error, warn, info or debug", options.log_level);
     }
     let mut endpoints: Vec<Endpoint> = Vec::new();
     for word in &target.endpoints {
         let (address, certified_host) = address_and_host(word, &target.security)?;
         let address = address.to_string();
         if endpoints.iter().any(|known| known.address == address) {
-            bail!("--endpoints: '{word}' stands there twice; every member is named once");
+            bail!("--endpoints: '{word}' is listed twice; list each member once");
         }
         endpoints.push(Endpoint { address, certified_host });
     }

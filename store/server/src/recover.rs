@@ -1,4 +1,4 @@
-//! `synod recover`: inspects the data folder of a stopped member after the loss of a majority.
+//! `synod recover`: inspects the data directory of a stopped member after the loss of a majority.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -10,9 +10,9 @@ use synod_member::recover::{Holding, examine_with_log};
 
 use synod_ctl::print::plain;
 
-/// Inspect the data folder of a stopped member, and save its state
+/// Inspect a stopped member's data directory, and save its state
 ///
-/// For a cluster that has lost its majority permanently. The folder is not changed. Compare the folders of all
+/// For a cluster that has lost its majority permanently. The directory is not changed. Compare the directories of all
 /// remaining members, and continue with the most complete one.
 #[derive(Args)]
 #[command(
@@ -21,7 +21,7 @@ use synod_ctl::print::plain;
 )]
 pub struct Options {
     /// The data directory, or its member/ directory
-    folder: PathBuf,
+    directory: PathBuf,
     /// The directory of the log, if the member ran with --wal-dir
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
@@ -42,10 +42,10 @@ pub fn run(options: &Options) -> ExitCode {
 }
 
 fn recover(options: &Options) -> Result<()> {
-    let found = examine_with_log(&options.folder, options.wal_dir.as_deref())?;
+    let found = examine_with_log(&options.directory, options.wal_dir.as_deref())?;
     anyhow::ensure!(
         found.founds_clusters || options.save.is_none(),
-        "--save: no cluster can begin with the state of a {} member; start it as it is, for it goes on alone",
+        "--save: a new cluster cannot be created from the state of a {} member; start the member as it is, because it needs no quorum",
         found.protocol
     );
     plain(if options.json { as_json(&found) } else { in_words(options, &found) }.as_bytes());
@@ -74,27 +74,30 @@ fn as_json(found: &Holding) -> String {
 }
 
 fn in_words(options: &Options, found: &Holding) -> String {
-    let folder = options.folder.display();
+    let directory = options.directory.display();
     let (decided, everything) = (&found.decided, &found.everything);
     let mut text = format!(
-        "{folder}: member {:x} of cluster {:x} ({}, {} voters)\n  surely decided   up to revision {}, {} keys\n",
+        "{directory}: member {:x} of cluster {:x} ({}, {} voters)\n  committed           up to revision {}, {} keys\n",
         found.member.0, found.cluster, found.protocol, found.voters, decided.revision, decided.keys
     );
     let more = everything.revision - decided.revision;
     text += &match more {
-        0 => "  perhaps decided  nothing beyond that\n".to_owned(),
+        0 => "  possibly committed  no further revisions\n".to_owned(),
         _ => format!(
-            "  perhaps decided  {more} revisions more, up to {}, {} keys\n",
+            "  possibly committed  {more} more revisions, up to {}, {} keys\n",
             everything.revision, everything.keys
         ),
     };
-    text += "  may be lost      whatever the other members decided behind that: their folders tell\n";
+    text += &format!(
+        "  possibly missing    revisions after {}. Run `synod recover` on the other members to compare\n",
+        everything.revision
+    );
     if options.save.is_none() && found.founds_clusters {
         let force = format!(
-            "synod serve --data-dir {folder} --force-new-cluster ... (the member's other flags as before)"
+            "synod serve --data-dir {directory} --force-new-cluster ... (the member's other flags as before)"
         );
-        let save = format!("synod recover {folder} --save FILE, then synod snapshot restore FILE ...");
-        text += "\nTo go on with it, when the other members are stopped for good:\n";
+        let save = format!("synod recover {directory} --save FILE, then synod snapshot restore FILE ...");
+        text += "\nTo continue with this member, once the other members are permanently stopped:\n";
         if found.protocol == "raft" {
             text += &format!("  {force}\n");
         }

@@ -92,7 +92,7 @@ fn serve(settings: Settings, warnings: &[String]) -> ExitCode {
         match member.ended().await {
             Ok(()) => ExitCode::SUCCESS,
             Err(wrong) => {
-                tracing::error!(error = %wrong, "the member has ended");
+                tracing::error!(error = %wrong, "the member has stopped");
                 ExitCode::FAILURE
             }
         }
@@ -104,7 +104,9 @@ pub(crate) async fn stop_on_signals(stoppers: Vec<Stopper>) {
     let (Ok(mut terminate), Ok(mut interrupt)) =
         (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
     else {
-        tracing::warn!("signals cannot be caught: the process will end without handing over");
+        tracing::warn!(
+            "cannot install signal handlers; the process will exit without transferring leadership"
+        );
         return;
     };
     for already_stopping in [false, true] {
@@ -113,7 +115,7 @@ pub(crate) async fn stop_on_signals(stoppers: Vec<Stopper>) {
             _ = interrupt.recv() => "interrupt",
         };
         if already_stopping {
-            tracing::warn!(signal = name, "a second signal: leaving at once");
+            tracing::warn!(signal = name, "received a second signal; exiting immediately");
             std::process::exit(EXIT_INTERRUPTED);
         }
         tracing::info!(signal = name, "received signal; shutting down");

@@ -11,7 +11,7 @@ use synod_member::config::Values;
 /// The flags that each say who the members are.
 const WAYS: [&str; 3] = ["initial-cluster", "discovery-srv", "discovery-token"];
 
-/// Puts what was discovered into `--initial-cluster`. `suffix` is that of the default data folder.
+/// Puts what was discovered into `--initial-cluster`. `suffix` is that of the default data directory.
 ///
 /// # Errors
 /// One sentence: what is wrong with the flags, or why no member was found.
@@ -24,13 +24,13 @@ pub(crate) fn fill_in(values: &mut Values, suffix: &str) -> Result<()> {
     let way = match ways[..] {
         [] | ["initial-cluster"] => return Ok(()),
         [way] => way,
-        _ => bail!("--{} exclude one another: each says who the members are", ways.join(" and --")),
+        _ => bail!("--{} are mutually exclusive: each defines the members", ways.join(" and --")),
     };
-    let folder = match values.get("data-dir") {
+    let directory = match values.get("data-dir") {
         "" => PathBuf::from(format!("{}.{suffix}", values.get("name"))),
         given => PathBuf::from(given),
     };
-    if synod_member::has_member(&folder) {
+    if synod_member::has_member(&directory) {
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

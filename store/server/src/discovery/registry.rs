@@ -172,7 +172,9 @@ pub(super) async fn join(values: &Values) -> Result<String> {
             (true, true) => {
                 return Ok(members.into_iter().map(|(_, list)| list).collect::<Vec<_>>().join(","));
             }
-            (false, true) => bail!("the cluster has its {size} members already, and this is none of them"),
+            (false, true) => {
+                bail!("the cluster already has its {size} members, and this member is not one of them")
+            }
             (false, false) => {
                 let put = pb::PutRequest {
                     key: key.clone().into(),
