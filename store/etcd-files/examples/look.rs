@@ -11,7 +11,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let path = std::env::args().nth(1).ok_or("which file or folder?")?;
     let path = Path::new(&path);
     let (store, contents) = if path.is_dir() {
-        let folder = Folder::find(path).ok_or("this is no data folder of etcd")?;
+        let folder = Folder::find(path).ok_or("not a data directory of etcd")?;
         let Holding { member, cluster, store, contents, replayed, beyond } = folder.read(Until::Committed)?;
         println!("member {member:x} of cluster {cluster:x}: {replayed} entries replayed, {beyond} beyond");
         (store, contents)

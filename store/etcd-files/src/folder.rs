@@ -344,7 +344,7 @@ mod tests {
             (vec![metadata(1), put(2, 1), metadata(2)], "another member's log"),
             (vec![metadata(1), put(2, 1), state(5)], "the log ends with 2"),
             (vec![metadata(1), (7, Vec::new())], "unknown kind 7"),
-            (vec![metadata(1), (2, vec![0xff])], "garbled"),
+            (vec![metadata(1), (2, vec![0xff])], "is corrupt"),
         ] {
             let (_dir, folder) = folder(&storage(1, 1), &log);
             let error = folder.read(Until::Committed).expect_err("it cannot be").to_string();
