@@ -21,18 +21,14 @@ pub trait Machine {
     /// applying.
     type Frozen: Frozen;
 
-    /// A hint that these commands are likely to be applied next. A machine may prefetch the memory that they
-    /// touch: loads overlap when they are issued together. The hint has no visible effect.
-    fn expect(&mut self, _commands: &[Command]) {}
-
-    /// Whether a command is known to be a single write, so that its length says little about the work of applying it.
-    fn is_one_write(_command: &Command) -> bool {
-        false
+    /// The machine's hints for speed, if it has any.
+    fn tuning(&mut self) -> Option<&mut dyn Tuning> {
+        None
     }
 
-    /// The rough size of the overwritten values that the state still holds, and will drop later.
-    fn superseded_bytes(&self) -> u64 {
-        0
+    /// How the machine resolves conflicts, if it supports protocols without a total order.
+    fn merging(&mut self) -> Option<&mut dyn Merging<Self::Reply, Self::Frozen>> {
+        None
     }
 
     /// Applies one command, delivered at `at`. Only [`Audience::Client`] needs the reply; for
@@ -43,30 +39,6 @@ pub trait Machine {
     /// this one must stop.
     fn is_unknown(_reply: &Self::Reply) -> bool {
         false
-    }
-
-    /// Announces the stamp of a delivery. Its commands, if any, follow through [`Machine::apply_stamped`].
-    fn stamped(&mut self, _stamp: &Stamp) {}
-
-    /// Applies one command of a protocol without a total order. To converge, a machine resolves conflicts by
-    /// the stamp, which is unique to the command and the same on every replica.
-    fn apply_stamped(
-        &mut self,
-        at: Index,
-        _stamp: &Stamp,
-        command: &Command,
-        audience: Audience,
-    ) -> Self::Reply {
-        self.apply(at, command, audience)
-    }
-
-    /// Merges this state with the one in `other` and returns the result, as of the delivery at `at`.
-    ///
-    /// # Errors
-    /// If the snapshot cannot be read or decoded. A machine that cannot merge always fails: only protocols
-    /// without a total order call this.
-    fn merge(&self, _other: &SnapshotRef, _at: Index) -> io::Result<Self::Frozen> {
-        Err(io::ErrorKind::Unsupported.into())
     }
 
     /// Returns a view of the state after everything applied so far.
@@ -91,6 +63,35 @@ pub trait Machine {
     /// Called after a restore or a rewind that undid applied commands: some of the changes that were reported
     /// to watchers are void.
     fn taken_back(&mut self) {}
+}
+
+/// Optional hints of a [`Machine`]. They affect its speed and the timing of snapshots, never its state.
+pub trait Tuning {
+    /// These commands are likely to be applied next. A machine may prefetch the memory that they touch: loads overlap
+    /// when they are issued together.
+    fn expect(&mut self, commands: &[Command]);
+
+    /// Whether a command is known to be a single write, so that its length says little about the work of applying it.
+    fn is_one_write(&self, command: &Command) -> bool;
+
+    /// The rough size of the overwritten values that the state still holds, and will drop later.
+    fn superseded_bytes(&self) -> u64;
+}
+
+/// What a [`Machine`] with replies `R` and snapshots `F` needs for protocols without a total order.
+pub trait Merging<R, F> {
+    /// Announces the stamp of a delivery. Its commands, if any, follow through [`Merging::apply_stamped`].
+    fn stamped(&mut self, _stamp: &Stamp) {}
+
+    /// Applies one command. To converge, a machine resolves conflicts by the stamp, which is unique to the command and
+    /// the same on every replica.
+    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> R;
+
+    /// Merges this state with the one in `other` and returns the result, as of the delivery at `at`.
+    ///
+    /// # Errors
+    /// If the snapshot cannot be read or decoded.
+    fn merge(&self, other: &SnapshotRef, at: Index) -> io::Result<F>;
 }
 
 /// Whether a client waits for a command's reply.

@@ -99,9 +99,9 @@ pub(crate) fn keeps_quorum(
 mod tests {
     use std::collections::BTreeMap;
 
+    use synod_core::Level;
+    use synod_core::MemberAttributes;
     use synod_core::Members;
-    use synod_kv::level::Level;
-    use synod_kv::op::MemberAttributes;
 
     use super::*;
     use crate::{KnownPeers, Settings};

@@ -23,6 +23,8 @@ pub enum Failure {
     NoLeader,
     /// Only the leader can do this.
     NotLeader,
+    /// This member reaches neither a leader nor a quorum; the command was not proposed.
+    Isolated,
     /// The leader changed before the outcome was known.
     LeaderChanged,
     /// Too many proposals are in flight; this one was not queued.

@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use synod_core::{Described, Time};
-use synod_kv::level::Level;
+use synod_core::{Described, Managed as _, Time};
 
 use crate::mutants::Mutant;
 use crate::waiters::Reader;
-use crate::{Callers, Failure, HasStore, Host, Node};
+use crate::{Application, Callers, Failure, Host, Node};
 
 /// The commands that wait for their barrier, by number.
 pub(crate) struct Gated<W> {
@@ -34,7 +33,7 @@ impl<W> Gated<W> {
     }
 }
 
-impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     pub(crate) fn propose_when_known(&mut self, payload: Bytes, writer: H::Writer) {
         self.gated.last_number += 1;
         self.gated.commands.insert(self.gated.last_number, (payload, writer));
@@ -43,7 +42,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
 
     pub(crate) fn on_gate_barrier(&mut self, now: Time, number: u64, outcome: Result<(), Failure>) {
         let Some((payload, writer)) = self.gated.commands.remove(&number) else { return };
-        let older = self.roster.member_below(Level::of_command(&payload));
+        let older = self.roster.member_below(M::State::level_needed(&payload));
         let failure = match (outcome, older.filter(|_| !Mutant::IgnoresOlderMembers.is_on())) {
             // Without barriers the local state must do.
             (Ok(()) | Err(Failure::Unsupported(_)), None) => return self.propose_now(now, payload, writer),

@@ -3,18 +3,19 @@
 use synod_core::{Described, NodeId, Refusal, Time};
 
 use crate::waiters::Reader;
-use crate::{Failure, HasStore, Host, Node};
+use crate::{Application, Failure, Host, Node};
 
 /// A leadership transfer in progress.
 pub(crate) struct Handover<W> {
     to: NodeId,
     /// The members to try if the protocol does not accept `to`, the best one last.
     others: Vec<NodeId>,
-    pub(crate) waiter: W,
+    /// `None` if the node itself wants the transfer.
+    pub(crate) waiter: Option<W>,
     pub(crate) deadline: Time,
 }
 
-impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Transfers leadership to `to`, and waits until it has taken over.
     pub fn move_leader(&mut self, now: Time, to: NodeId, waiter: H::Waiter) {
         self.observe(now);
@@ -25,7 +26,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         } else if !self.roster.latest().voters.contains(&to) {
             Err(Failure::BadTransferee)
         } else {
-            return self.begin_handover(now, to, Vec::new(), waiter);
+            return self.begin_handover(now, to, Vec::new(), Some(waiter));
         };
         self.outside.host.released(waiter, outcome);
     }
@@ -39,14 +40,20 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         heirs.sort_by_key(|peer| peer.matched);
         let mut others: Vec<NodeId> = heirs.iter().map(|peer| peer.id).collect();
         match others.pop() {
-            Some(to) => self.begin_handover(now, to, others, waiter),
+            Some(to) => self.begin_handover(now, to, others, Some(waiter)),
             None => self.outside.host.released(waiter, Ok(())),
         }
     }
 
-    fn begin_handover(&mut self, now: Time, to: NodeId, others: Vec<NodeId>, waiter: H::Waiter) {
+    pub(crate) fn begin_handover(
+        &mut self,
+        now: Time,
+        to: NodeId,
+        others: Vec<NodeId>,
+        waiter: Option<H::Waiter>,
+    ) {
         if self.handover.is_some() {
-            return self.outside.host.released(waiter, Err(Failure::TransferTimedOut));
+            return self.fail_handover(waiter, Failure::TransferTimedOut);
         }
         tracing::info!(%to, "leadership transfer starting");
         self.handover =
@@ -61,7 +68,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
             _ if self.seen.standing.leader == Some(to) => {
                 tracing::info!(%to, "leadership transfer finished");
                 // This member may know the outcome before the new leader does. A barrier shows that it works.
-                return self.readers.push(Reader::Handover(waiter));
+                return self.readers.extend(waiter.map(Reader::Handover));
             }
             // PBFT has a fixed order of primaries, and primary-backup accepts only the backups of its view.
             Some(Refusal::Invalid(_)) if let Some(next) = others.pop() => {
@@ -73,6 +80,12 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
             None => return self.handover = Some(Handover { to, others, waiter, deadline }),
         };
         tracing::info!(%to, ?failure, "leadership transfer failed");
-        self.outside.host.released(waiter, Err(failure));
+        self.fail_handover(waiter, failure);
+    }
+
+    fn fail_handover(&mut self, waiter: Option<H::Waiter>, failure: Failure) {
+        if let Some(waiter) = waiter {
+            self.outside.host.released(waiter, Err(failure));
+        }
     }
 }

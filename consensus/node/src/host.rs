@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use synod_core::{Command, CommandId, Index, Lsn, Machine, Members, NodeId, Protocol, Refusal, SnapshotRef};
-use synod_kv::Store;
+use synod_core::{
+    Command, CommandId, Index, Lsn, Machine, Managed, Members, NodeId, Protocol, Refusal, SnapshotRef,
+};
 use synod_replica::{Io, TransferId};
 
 use crate::{Envelope, Failure, KnownPeers, MemberReply};
 
 /// The environment of a node. No call blocks or fails.
 pub trait Host<P: Protocol, M: Machine>: Io<P, M> + Callers<Reply = M::Reply> {
-    /// Sends a request or a response to a peer; it may be lost.
+    /// Sends a request, a response or a beat to a peer; it may be lost. Beats should not wait behind other messages, and
+    /// a host may repeat the last one for two election timeouts while the node's thread is busy.
     fn post(&mut self, to: NodeId, envelope: Envelope<P::Message>);
 
     /// Stores `peers` for the next start, and keeps connections with exactly those that are not `barred`.
@@ -46,10 +48,13 @@ pub trait Callers {
     }
 }
 
-/// A state machine that contains the store.
-pub trait HasStore: Machine {
-    /// Runs `work` with the store, to read it or to change what is not replicated.
-    fn with_store<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R;
+/// A state machine that a node can run.
+pub trait Application: Machine {
+    /// The part of it that the node manages.
+    type State: Managed;
+
+    /// Runs `work` with the state, to read it or to change what is not replicated.
+    fn with_state<R>(&mut self, work: impl FnOnce(&mut Self::State) -> R) -> R;
 }
 
 /// An event for metrics, traces and oracles.
@@ -72,6 +77,12 @@ pub enum Report<'a> {
         /// The newest one, which may not be decided yet.
         latest: &'a Members,
     },
+    /// The failure detector suspects the leader.
+    LeaderSuspected,
+    /// A peer that was suspected for its silence was alive all the time.
+    FalseSuspicion,
+    /// This leader hands over to a member that is better placed.
+    HandingOver,
     /// The cluster knows this member's name and URLs.
     Published,
 }

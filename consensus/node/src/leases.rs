@@ -1,50 +1,137 @@
 //! Leases: the leader alone keeps their time, renews them, and proposes the end of those that expire.
+//!
+//! A renewal is acknowledged once the log has it, so that the next leader knows how long each lease has left. All
+//! renewals before a flush share one command.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_core::{Described, Time};
-use synod_kv::op::Op;
+use synod_core::{Described, LeaseKeeper, Level, Managed as _, NodeId, Time};
 
-use crate::waiters::Reader;
-use crate::{HasStore, Host, MemberReply, Node, Report};
+use crate::changes::Origin;
+use crate::mutants::Mutant;
+use crate::waiters::{Reader, Writer};
+use crate::{Application, Failure, Host, MemberReply, Node, Report};
 
 /// Leases revoked at a time, twice a second; further expired ones live a little longer.
 const REVOKES_MAX: usize = 500;
 const REVOKE_EVERY: Duration = Duration::from_millis(500);
 
-impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+/// Renewals in one command.
+const RENEWALS_PER_COMMAND: usize = 4096;
+
+/// The node's part of leases.
+#[derive(Default)]
+pub(crate) struct Leasing {
+    /// The earliest time for the next revocations.
+    revoke_at: Time,
+    /// Renewals for the next command: who asked, and for which lease.
+    waiting: Vec<(Origin, i64)>,
+    /// Those of each command in flight, with the term in which it was proposed.
+    proposed: BTreeMap<u64, (u64, Vec<(Origin, i64)>)>,
+    /// The last term with a known leader, and the last time at which it was known.
+    led: (u64, Time),
+    /// Whether a leader may renew leases without the log.
+    has_unlogged_renewals: bool,
+}
+
+impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+    fn with_leases<R>(&mut self, work: impl FnOnce(&mut dyn LeaseKeeper) -> R) -> Option<R> {
+        self.with_state(|state| state.lease_keeper().map(work))
+    }
+
+    /// Starts or stops keeping the time of leases, after the status was read.
+    pub(crate) fn observe_leases(&mut self, now: Time, leader: Option<NodeId>, term: u64) {
+        let (leads, timeout) = (self.leads(), self.settings.election_timeout);
+        let (last_term, led_at) = self.leasing.led;
+        let is_unlogged =
+            self.replica.protocol().may_lose_decisions() || self.roster.member_below(Level::BEATS).is_some();
+        let was_unlogged = std::mem::replace(&mut self.leasing.has_unlogged_renewals, is_unlogged);
+        // A leader that this member has missed may be of an older release. And after a long outage clients need time to
+        // reconnect, so every lease gets its full TTL.
+        let has_gap =
+            leader.is_some() && (term > last_term + 1 || term > last_term && now.since(led_at) > timeout * 2);
+        if leader.is_some() {
+            self.leasing.led = (term, now);
+        }
+        let is_promoted = self.with_leases(|leases| {
+            if is_unlogged || was_unlogged || has_gap {
+                leases.assume_renewed(now);
+            }
+            let was_leading = leases.is_leading();
+            match (leads, was_leading) {
+                (true, false) => leases.promote(now, timeout),
+                (false, true) => leases.demote(),
+                _ => {}
+            }
+            leads && !was_leading
+        });
+        if !leads || is_promoted == Some(true) {
+            self.seen.inherited = leads.then_some(self.seen.last);
+        }
+    }
+
     /// Whether this new leader has yet to apply what its predecessor proposed, which may grant or revoke a lease.
     pub(crate) fn awaits_inheritance(&mut self) -> bool {
-        let Some(end) = self.seen.inherited.filter(|end| self.replica.applied().0 < *end) else {
-            return false;
-        };
         // Under PBFT the log may end with positions that are never decided. A barrier ends the wait then.
+        self.seen.inherited.is_some_and(|end| self.replica.applied().0 < end) && self.confirm_inheritance()
+    }
+
+    /// Starts a barrier, unless one has shown that this leader has applied all decisions of earlier ones.
+    fn confirm_inheritance(&mut self) -> bool {
+        let Some(end) = self.seen.inherited else { return false };
         self.readers.push(Reader::Inheritance(end));
         self.is_flush_due = true;
         true
     }
 
-    pub(crate) fn renew_lease(&mut self, now: Time, lease: i64) -> MemberReply {
-        let Some(renewed) = self.with_store(|store| store.lessor().renew(lease, now)) else {
-            return MemberReply::NoLease;
+    pub(crate) fn renew_lease(&mut self, now: Time, origin: Origin, lease: i64) {
+        let Some(renewal) = self.with_leases(|leases| leases.renew(lease, now)).flatten() else {
+            return self.respond(origin, MemberReply::NoLease);
         };
-        if let Some(checkpoint) = &renewed.checkpoint {
-            self.submit_anywhere(checkpoint);
+        let is_logged = self.settings.level >= Level::BEATS
+            && !self.replica.protocol().may_lose_decisions()
+            && !Mutant::RenewsWithoutLog.is_on();
+        if is_logged {
+            self.is_flush_due = true;
+            return self.leasing.waiting.push((origin, lease));
         }
-        MemberReply::Lives {
-            remaining: Duration::from_secs(renewed.ttl.unsigned_abs()),
-            granted: renewed.ttl,
+        if renewal.has_checkpoint
+            && let Some(payload) = self.with_leases(|leases| leases.renewal_command(&[lease]))
+        {
+            self.submit_anywhere(payload);
+        }
+        self.respond(origin, renewed(renewal.ttl));
+    }
+
+    pub(crate) fn propose_renewals(&mut self, now: Time) {
+        for renewals in std::mem::take(&mut self.leasing.waiting).chunks(RENEWALS_PER_COMMAND) {
+            let ids: Vec<i64> = renewals.iter().map(|(_, lease)| *lease).collect();
+            let Some(payload) = self.with_leases(|leases| leases.renewal_command(&ids)) else { return };
+            let number = self.submit_own(now, payload, Some(Writer::Renewals)).number;
+            self.leasing.proposed.insert(number, (self.seen.standing.term, renewals.to_vec()));
+        }
+    }
+
+    /// Only the leader that proposed the renewals may confirm them: another may be revoking the leases.
+    pub(crate) fn on_renewals(&mut self, now: Time, number: u64, outcome: Result<(), Failure>) {
+        let Some((term, renewals)) = self.leasing.proposed.remove(&number) else { return };
+        let is_confirmed = outcome.is_ok() && self.leads() && self.seen.standing.term == term;
+        for (origin, lease) in renewals {
+            let reply = match self.lease_time(now, lease) {
+                _ if !is_confirmed => MemberReply::NotLeader,
+                MemberReply::Lives { granted, .. } => renewed(granted),
+                gone => gone,
+            };
+            self.respond(origin, reply);
         }
     }
 
     pub(crate) fn lease_time(&mut self, now: Time, lease: i64) -> MemberReply {
-        self.with_store(|store| {
-            let granted = store.leases().get(lease).map(|lease| lease.ttl);
-            match (granted, store.lessor().remaining(lease, now)) {
-                (Some(granted), Some(remaining)) => MemberReply::Lives { remaining, granted },
-                _ => MemberReply::NoLease,
-            }
-        })
+        match self.with_leases(|leases| leases.time_left(lease, now)).flatten() {
+            Some((remaining, granted)) => MemberReply::Lives { remaining, granted },
+            None => MemberReply::NoLease,
+        }
     }
 
     /// Proposes to revoke expired leases, and checkpoints the remaining time of long ones.
@@ -52,24 +139,28 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         if self.lease_deadline().is_none_or(|due| due > now) {
             return;
         }
-        self.revoke_at = now + REVOKE_EVERY;
-        let (expired, checkpoint) = self.with_store(|store| {
-            let lessor = store.lessor();
-            lessor.advance(now);
-            (lessor.expired(now, REVOKES_MAX), lessor.checkpoint(now, REVOKES_MAX))
-        });
-        for id in expired {
-            let revoke = self.with_store(|store| store.by_member(Op::LeaseRevoke { id }));
-            let command = self.submit_own(now, &revoke, None);
-            self.outside.host.report(Report::Expiring(command, id));
+        // The inherited log may hold renewals.
+        if self.confirm_inheritance() {
+            self.leasing.revoke_at = now + self.settings.heartbeat;
+            return;
         }
-        if let Some(checkpoint) = checkpoint {
-            self.submit_own(now, &checkpoint, None);
+        self.leasing.revoke_at = now + REVOKE_EVERY;
+        for (revoked, payload) in
+            self.with_leases(|leases| leases.due_commands(now, REVOKES_MAX)).unwrap_or_default()
+        {
+            let command = self.submit_own(now, payload, None);
+            if let Some(lease) = revoked {
+                self.outside.host.report(Report::Expiring(command, lease));
+            }
         }
     }
 
     pub(crate) fn lease_deadline(&mut self) -> Option<Time> {
-        let due = self.leads().then(|| self.with_store(|store| store.lessor().deadline())).flatten();
-        due.map(|due| due.max(self.revoke_at))
+        let due = self.leads().then(|| self.with_leases(|leases| leases.deadline())).flatten().flatten();
+        due.map(|due| due.max(self.leasing.revoke_at))
     }
+}
+
+fn renewed(ttl: i64) -> MemberReply {
+    MemberReply::Lives { remaining: Duration::from_secs(ttl.unsigned_abs()), granted: ttl }
 }

@@ -16,26 +16,31 @@
 //! | `host`, `settings` | what a node needs |
 //! | `waiters`, `requests` | waiting clients, and their retries |
 //! | `standing` | the leader, the coordinator, a stalled disk |
+//! | `liveness`, `detector`, `beat`, `placement` | failure detection, early elections, isolation, moving the leader |
 //! | `roster`, `peers`, `gate` | addresses, admission, feature levels, removed members |
 //! | `changes`, `checks` | membership changes |
 //! | `leases`, `handover`, `sessions`, `publishing` | one task each |
 //! | `message` | what members send each other |
 //!
-//! Floor 2: knows core, replica and the store.
+//! It knows core and replica, and of the state machine only [`Application`].
 
+mod beat;
 mod changes;
 mod checks;
+mod detector;
 mod failure;
 mod gate;
 mod handover;
 mod host;
 mod leases;
+mod liveness;
 mod message;
 pub mod mutants;
 mod node;
 mod numbered;
 mod outside;
 mod peers;
+mod placement;
 mod publishing;
 mod requests;
 mod roster;
@@ -44,12 +49,13 @@ mod settings;
 mod standing;
 mod waiters;
 
+pub use beat::Beat;
 pub use checks::MEMBERS_MAX;
 pub use failure::{Cause, Failure, Stop};
-pub use host::{Callers, DiskEvent, HasStore, Host, Report};
+pub use host::{Application, Callers, DiskEvent, Host, Report};
 pub use message::{Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest};
 pub use node::Node;
 pub use roster::{Greeting, KnownPeers, LinkEvent, Rejection};
 pub use sessions::Place;
-pub use settings::Settings;
+pub use settings::{Detection, Settings};
 pub use standing::Standing;

@@ -10,6 +10,8 @@ use synod_core::wire::{Reader, put_bytes, put_u64};
 use synod_core::{Change, NodeId, Wire, WireError};
 use synod_replica::Packet;
 
+use crate::Beat;
+
 /// Peer URLs in a request.
 const URLS_MAX: u64 = 64;
 
@@ -185,6 +187,8 @@ pub enum Envelope<M> {
     Request(u64, MemberRequest),
     /// The response to the request with this number.
     Reply(u64, MemberReply),
+    /// A sign of life; only for peers of [`Level::BEATS`](synod_core::Level::BEATS).
+    Beat(Beat),
 }
 
 impl Wire for MemberRequest {
@@ -315,6 +319,10 @@ impl<M: Wire> Wire for Envelope<M> {
                 put_u64(out, *number);
                 reply.encode(out);
             }
+            Envelope::Beat(beat) => {
+                out.extend_from_slice(&[3]);
+                beat.encode(out);
+            }
         }
     }
 
@@ -323,7 +331,8 @@ impl<M: Wire> Wire for Envelope<M> {
             0 => Ok(Envelope::Packet(Packet::decode(from)?)),
             1 => Ok(Envelope::Request(from.u64("request's number")?, MemberRequest::decode(from)?)),
             2 => Ok(Envelope::Reply(from.u64("request's number")?, MemberReply::decode(from)?)),
-            other => Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 2" }),
+            3 => Beat::decode(from).map(Envelope::Beat),
+            other => Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 3" }),
         }
     }
 }

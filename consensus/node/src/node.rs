@@ -1,31 +1,36 @@
 //! The node: its state, its inputs, and the order of a flush.
 
 use bytes::Bytes;
-use synod_core::{Change, Command, CommandId, Config, Described, NodeId, Recovered, Time};
-use synod_kv::Store;
-use synod_kv::level::Level;
-use synod_kv::op::Op;
-use synod_replica::{Halt, Opening, Replica};
+use synod_core::Level;
+use synod_core::Refusal;
+use synod_core::{Change, Command, CommandId, Config, Described, Managed as _, NodeId, Recovered, Time};
+use synod_replica::{Halt, Opening, Replica, World};
 
 use crate::changes::Changes;
 use crate::gate::Gated;
 use crate::handover::Handover;
+use crate::leases::Leasing;
+use crate::liveness::Liveness;
 use crate::mutants::Mutant;
 use crate::outside::Outside;
+use crate::placement::Placement;
 use crate::publishing::Publishing;
 use crate::roster::Roster;
 use crate::sessions::Reaching;
 use crate::standing::Observations;
 use crate::waiters::{Done, Reader, Waiters, Writer};
-use crate::{DiskEvent, Envelope, Failure, HasStore, Host, KnownPeers, Report, Settings, Stop};
+use crate::{Application, DiskEvent, Envelope, Failure, Host, KnownPeers, Report, Settings, Stop};
 
 /// One member: a replica of the protocol `P` and the state machine `M`, in the environment `H`.
-pub struct Node<P: Described, M: HasStore, H: Host<P, M>> {
+pub struct Node<P: Described, M: Application, H: Host<P, M>> {
     pub(crate) replica: Replica<P, M>,
     pub(crate) outside: Outside<H>,
     pub(crate) settings: Settings,
     pub(crate) roster: Roster,
     pub(crate) seen: Observations,
+    pub(crate) liveness: Liveness,
+    pub(crate) placement: Placement,
+    pub(crate) leasing: Leasing,
     pub(crate) changes: Changes,
     pub(crate) handover: Option<Handover<H::Waiter>>,
     pub(crate) publishing: Publishing,
@@ -34,9 +39,9 @@ pub struct Node<P: Described, M: HasStore, H: Host<P, M>> {
     pub(crate) readers: Vec<Reader<H::Waiter>>,
     pub(crate) gated: Gated<H::Writer>,
     pub(crate) last_number: u64,
-    /// The earliest times for the next retry, the next revocation of leases, and the next tombstone.
+    /// The earliest times for the next retry and the next tombstone.
     pub(crate) retry_at: Time,
-    pub(crate) revoke_at: Time,
+
     pub(crate) bury_at: Time,
     /// When this member stops because it was removed.
     pub(crate) leave_at: Option<Time>,
@@ -45,7 +50,7 @@ pub struct Node<P: Described, M: HasStore, H: Host<P, M>> {
     has_background_work: bool,
 }
 
-impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Opens a node with the state from its disk. `config.members` are the founders of the cluster. The machine is
     /// restored from the snapshot first, which may take long; `clock` is read after that.
     ///
@@ -73,6 +78,9 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
             outside: Outside::new(host, waiters),
             roster: Roster::new(config.id, config.members, peers, &settings, P::CHANGES_MEMBERS),
             seen: Observations::default(),
+            liveness: Liveness::default(),
+            placement: Placement::default(),
+            leasing: Leasing::default(),
             changes: Changes::default(),
             handover: None,
             publishing: Publishing::new(&settings),
@@ -81,7 +89,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
             gated: Gated::default(),
             last_number: settings.first_number,
             retry_at: Time::ZERO,
-            revoke_at: Time::ZERO,
+
             bury_at: Time::ZERO,
             leave_at: None,
             is_flush_due: true,
@@ -94,8 +102,8 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
 
     /// Proposes a client's command.
     pub fn propose(&mut self, now: Time, payload: Bytes, writer: H::Writer) {
-        let needed = Level::of_command(&payload);
-        if needed > Level::UNANNOUNCED && self.with_store(|store| store.level()) < needed {
+        let needed = M::State::level_needed(&payload);
+        if needed > Level::UNANNOUNCED && self.with_state(|state| state.level_in_use()) < needed {
             return self.propose_when_known(payload, writer);
         }
         self.propose_now(now, payload, writer);
@@ -115,7 +123,10 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
 
     /// Processes a message from an admitted peer.
     pub fn receive(&mut self, now: Time, from: NodeId, envelope: Envelope<P::Message>) {
+        self.note_time(now);
+        self.on_heard(now, from);
         match envelope {
+            Envelope::Beat(beat) => self.on_beat(now, from, beat),
             Envelope::Packet(packet) => self.replica.receive(now, from, packet),
             Envelope::Request(number, request) => self.on_request(now, from, number, request),
             Envelope::Reply(number, reply) => self.on_reply(number, reply),
@@ -145,6 +156,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
 
     /// Does what is due by the clock: expires leases, and lets the protocol time out. Harmless if early.
     pub fn tick(&mut self, now: Time) {
+        self.note_time(now);
         self.expire_leases(now);
         self.replica.tick(now);
     }
@@ -154,6 +166,9 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
     /// # Errors
     /// If the member must stop; only [`Node::stop`] may follow.
     pub fn flush(&mut self, now: Time) -> Result<(), Stop> {
+        self.note_time(now);
+        self.check_peers(now);
+        self.propose_renewals(now);
         self.is_flush_due = false;
         if !self.readers.is_empty() {
             let barrier = self.outside.waiters.add_barrier(now, std::mem::take(&mut self.readers));
@@ -161,11 +176,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         }
         self.replica.flush(now, &mut self.outside)?;
         let budget = self.settings.background_budget;
-        self.has_background_work = self.with_store(|store| {
-            // Leases that this flush has granted start now.
-            store.lessor().advance(now);
-            store.catch_up(budget) | store.scrub(budget.div_ceil(4))
-        });
+        self.has_background_work = self.with_state(|state| state.background_work(now, budget));
         self.observe_if_due(now);
         for done in self.outside.waiters.take_done() {
             match done {
@@ -175,6 +186,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
                 Done::Publish(outcome) => self.on_published(now, outcome),
                 Done::GateBarrier(number, outcome) => self.on_gate_barrier(now, number, outcome),
                 Done::RequestBarrier(number) => self.route(now, number),
+                Done::Renewals(number, outcome) => self.on_renewals(now, number, outcome),
                 Done::InheritanceBarrier(end) => _ = self.seen.inherited.take_if(|known| *known == end),
             }
         }
@@ -198,6 +210,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         let deadlines = [
             self.replica.deadline(),
             self.lease_deadline(),
+            self.liveness_deadline(),
             self.observation_deadline(),
             self.retry_deadline(),
             self.changes_deadline(),
@@ -262,7 +275,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         waiters.stop(&mut host);
         self.gated.stop(&mut host);
         let reaching = self.reaching.into_iter().map(|one| one.waiter);
-        for waiter in reaching.chain(self.handover.map(|handover| handover.waiter)) {
+        for waiter in reaching.chain(self.handover.and_then(|handover| handover.waiter)) {
             host.released(waiter, Err(Failure::Stopped));
         }
         host
@@ -272,8 +285,8 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         self.replica.id()
     }
 
-    pub(crate) fn with_store<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R {
-        self.replica.machine_mut().with_store(work)
+    pub(crate) fn with_state<R>(&mut self, work: impl FnOnce(&mut M::State) -> R) -> R {
+        self.replica.machine_mut().with_state(work)
     }
 
     /// An ID for a command, unique across restarts.
@@ -285,21 +298,31 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
     pub(crate) fn submit(&mut self, command: Command) {
         let id = command.id;
         self.outside.host.report(Report::Proposed(&command));
-        if let Err(reason) = self.replica.submit(command) {
+        // A command that is held back can be retried anywhere; one that was sent to a lost leader cannot.
+        if self.liveness.is_isolated
+            || self.liveness.suspects_leader && self.seen.standing.coordinator.is_none()
+        {
+            World::<P, M>::refuse(&mut self.outside, id, Refusal::NoLeader);
+        } else if let Err(reason) = self.replica.submit(command) {
             self.outside.refuse_at_once(id, reason);
         }
     }
 
     /// Proposes a command of the node itself that is valid under any leader. Nobody waits for it.
-    pub(crate) fn submit_anywhere(&mut self, op: &Op) {
+    pub(crate) fn submit_anywhere(&mut self, payload: Bytes) {
         let id = self.next_id();
-        self.submit(Command { id, payload: op.payload() });
+        self.submit(Command { id, payload });
     }
 
     /// Proposes a command of the node itself. If it leads, the command is ordered only while it still does, because
     /// the command rests on what the leader knows.
-    pub(crate) fn submit_own(&mut self, now: Time, op: &Op, writer: Option<Writer<H::Writer>>) -> CommandId {
-        let command = Command { id: self.next_id(), payload: op.payload() };
+    pub(crate) fn submit_own(
+        &mut self,
+        now: Time,
+        payload: Bytes,
+        writer: Option<Writer<H::Writer>>,
+    ) -> CommandId {
+        let command = Command { id: self.next_id(), payload };
         let id = command.id;
         if let Some(writer) = writer {
             self.outside.waiters.add_command(now, id.number, command.payload.clone(), writer);

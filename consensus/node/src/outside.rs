@@ -14,11 +14,13 @@ pub(crate) struct Outside<H: Callers> {
     pub(crate) has_new_members: bool,
     /// Why the protocol refused the last membership change or leadership transfer.
     pub(crate) declined: Option<Refusal>,
+    /// Whether the log has proven a command lost, so that it can be proposed again at once.
+    pub(crate) is_retry_due: bool,
 }
 
 impl<H: Callers> Outside<H> {
     pub(crate) fn new(host: H, waiters: Waiters<H>) -> Outside<H> {
-        Outside { host, waiters, has_new_members: false, declined: None }
+        Outside { host, waiters, has_new_members: false, declined: None, is_retry_due: false }
     }
 
     /// Fails a command that the replica's full queue did not take.
@@ -49,6 +51,7 @@ impl<P: Protocol, M: Machine, H: Host<P, M>> World<P, M> for Outside<H> {
         // The command was certainly not committed, so a retry cannot duplicate it. A busy replica waits for a snapshot
         // or for its disk, which takes a moment.
         let is_temporary = lacks_leader(&reason) || reason == Refusal::Busy;
+        self.is_retry_due |= reason == Refusal::LeaderChanged;
         if !(is_temporary && self.waiters.park(Who::Command(id.number))) {
             self.waiters.end_command(id.number, Err(reason.into()), &mut self.host);
         }

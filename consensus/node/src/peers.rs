@@ -1,14 +1,14 @@
 //! The node's side of connections, and what it does about members that have left.
 
 use synod_core::{Described, Members, NodeId, Time};
-use synod_kv::op::{AlarmAction, MemberAttributes, Op};
+use synod_core::{Managed as _, MemberAttributes, NodeCommand};
 use synod_replica::Opening;
 
 use crate::publishing::Publishing;
 use crate::roster::Context;
-use crate::{Greeting, HasStore, Host, LinkEvent, Node, Rejection, Report};
+use crate::{Application, Greeting, Host, LinkEvent, Node, Rejection, Report};
 
-impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Decides about a peer of this cluster that connects. If it is admitted, the host has been told its address.
     ///
     /// # Errors
@@ -22,6 +22,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
     /// Processes a change of this member's connection to a peer.
     pub fn link(&mut self, now: Time, peer: NodeId, event: LinkEvent) {
         self.roster.on_link(now, peer, event);
+        self.on_link_event(now, peer, event);
         // Before anything is sent: the peer may be of a release that is barred.
         self.update_peers(now);
         // Where members never change, the peer must be lying.
@@ -42,7 +43,9 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
             self.outside.host.report(Report::Members { in_force, latest });
         }
         let roster = &mut self.roster;
-        self.replica.machine_mut().with_store(|store| roster.set_table(store.members(), store.level()));
+        self.replica
+            .machine_mut()
+            .with_state(|state| roster.set_table(state.member_table(), state.level_in_use()));
         self.update_peers(now);
         if P::CHANGES_MEMBERS {
             self.bury(now);
@@ -76,15 +79,10 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         // Also paces the search, and the retries after a refusal.
         self.bury_at = now + self.settings.heartbeat * 2;
         for id in self.roster.unburied() {
-            let alarms = self.with_store(|store| store.alarms().clone());
-            for alarm in alarms.into_iter().filter(|alarm| alarm.member == id.0) {
-                self.submit_own(now, &Op::Alarm(AlarmAction::Deactivate(alarm)), None);
+            let tombstone = M::State::encode(NodeCommand::Publish(id, MemberAttributes::default()));
+            for payload in self.with_state(|state| state.cleanup_after(id)).into_iter().chain([tombstone]) {
+                self.submit_own(now, payload, None);
             }
-            self.submit_own(
-                now,
-                &Op::MemberPublish { node: id.0, attributes: MemberAttributes::default() },
-                None,
-            );
             self.bury_at = now + self.settings.election_timeout;
         }
     }

@@ -2,14 +2,14 @@
 //!
 //! Requests are idempotent: one without a response is sent again, at once if the coordinator changes.
 
+use synod_core::Level;
 use synod_core::{Command, CommandId, Coordinator, Described, NodeId, ReadId, Time};
-use synod_kv::level::Level;
 
 use crate::changes::Origin;
 use crate::waiters::{Reader, Who};
-use crate::{Envelope, HasStore, Host, MemberChange, MemberReply, MemberRequest, Node};
+use crate::{Application, Envelope, Host, MemberChange, MemberReply, MemberRequest, Node};
 
-impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Sends a client's request to the coordinator, which may be this member.
     pub fn request(&mut self, now: Time, request: MemberRequest, requester: H::Requester) {
         if let MemberRequest::Change(change) = &request
@@ -75,7 +75,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
             MemberRequest::Renew(_) | MemberRequest::TimeLeft(_) if self.awaits_inheritance() => {
                 MemberReply::NotLeader
             }
-            MemberRequest::Renew(lease) => self.renew_lease(now, lease),
+            MemberRequest::Renew(lease) => return self.renew_lease(now, origin, lease),
             MemberRequest::TimeLeft(lease) => self.lease_time(now, lease),
             MemberRequest::Change(change) => return self.queue_change(now, change, origin),
             MemberRequest::Reconfigure(change, guard) => {
@@ -116,7 +116,13 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
 
     /// Tries again what waits for a coordinator, or has had no response for half an election timeout.
     pub(crate) fn retry(&mut self, now: Time) {
+        if std::mem::take(&mut self.outside.is_retry_due) {
+            self.retry_at = now;
+        }
         let waiters = &mut self.outside.waiters;
+        if self.liveness.is_isolated {
+            return waiters.fail_isolated(&mut self.outside.host);
+        }
         waiters.park_sent(now - self.settings.election_timeout / 2);
         if !waiters.has_parked() || now < self.retry_at {
             return;

@@ -9,9 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use synod_core::Level;
+use synod_core::MemberAttributes;
 use synod_core::{Members, NodeId, Time};
-use synod_kv::level::Level;
-use synod_kv::op::MemberAttributes;
 
 use crate::Settings;
 use crate::mutants::Mutant;

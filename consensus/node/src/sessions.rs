@@ -1,8 +1,8 @@
 //! Reads that wait until this replica has applied up to their session's position.
 
-use synod_core::{Described, Time, Vector};
+use synod_core::{Described, Managed as _, Time, Vector};
 
-use crate::{Failure, HasStore, Host, Node};
+use crate::{Application, Failure, Host, Node};
 
 /// Reads that wait for their session's position; further ones are refused.
 const REACHING_MAX: usize = 10_000;
@@ -23,7 +23,7 @@ pub(crate) struct Reaching<W> {
     pub(crate) waiter: W,
 }
 
-impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Waits until this replica has applied up to all of these positions.
     pub fn reach(&mut self, now: Time, places: Vec<Place>, waiter: H::Waiter) {
         if self.reaching.len() >= REACHING_MAX {
@@ -37,7 +37,8 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         if self.reaching.is_empty() {
             return;
         }
-        let (applied, vector) = (self.replica.applied().0, self.with_store(|store| store.vector().cloned()));
+        let (applied, vector) =
+            (self.replica.applied().0, self.with_state(|state| state.applied_vector().cloned()));
         let is_reached = |place: &Place| match (place, &vector) {
             (Place::Index(index), None) => Ok(*index <= applied),
             (Place::Vector(wanted), Some(here)) => Ok(here.dominates(wanted)),

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use synod_kv::level::Level;
-use synod_kv::op::MemberAttributes;
+use synod_core::Level;
+use synod_core::MemberAttributes;
 use synod_replica::Limits;
 
 /// Everything that a node is told apart from its protocol's options.
@@ -13,6 +13,10 @@ pub struct Settings {
     pub heartbeat: Duration,
     /// The protocol's election timeout.
     pub election_timeout: Duration,
+    /// How failures of peers are detected.
+    pub detection: Detection,
+    /// Leadership moves to the healthy member with the highest priority.
+    pub leader_priority: u64,
     /// How long a client waits for a command, a read barrier or the coordinator.
     pub request_timeout: Duration,
     /// Whether a request that finds no leader waits for one; otherwise it fails at once.
@@ -21,7 +25,7 @@ pub struct Settings {
     pub status_interval: Duration,
     /// A peer counts for a membership change when it has been connected this long, and has responded within this time.
     pub steady_after: Duration,
-    /// The versions that lagging watchers may read in one flush; the scrubber checks a quarter as many keys.
+    /// The budget of the state's [background work](synod_core::Managed::background_work) in one flush.
     pub background_budget: usize,
     /// What this release understands.
     pub level: Level,
@@ -33,6 +37,17 @@ pub struct Settings {
     pub limits: Limits,
 }
 
+/// How failures of peers are detected, beyond the protocol's own timeouts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detection {
+    /// Not at all: there are no beats.
+    Off,
+    /// By a closed connection, or by silence for the election timeout.
+    Fixed,
+    /// By a closed connection, or by a silence that is unusual for the link.
+    Adaptive,
+}
+
 impl Settings {
     /// A server's settings with this timing.
     #[must_use]
@@ -40,6 +55,8 @@ impl Settings {
         Settings {
             heartbeat,
             election_timeout,
+            detection: Detection::Adaptive,
+            leader_priority: 0,
             request_timeout: Duration::from_secs(5) + election_timeout * 2,
             waits_for_leader: true,
             status_interval: Duration::from_millis(2),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_core::{Coordinator, Described, Lsn, NodeId, Order, Peer, Role, Status, Time};
 use synod_replica::Opening;
 
-use crate::{Cause, HasStore, Host, Node};
+use crate::{Application, Cause, Host, Node};
 
 /// A member's view of the cluster and of its own progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub struct Standing {
     /// The leader, possibly itself.
     pub leader: Option<NodeId>,
     /// The member that expires leases and compacts: the leader, if the protocol has one, otherwise the first connected
-    /// member. `None` without a known quorum.
+    /// member. `None` without a known quorum, and while the leader is suspected.
     pub coordinator: Option<NodeId>,
     /// Its term.
     pub term: u64,
@@ -25,6 +25,10 @@ pub struct Standing {
     pub applied: u64,
     /// Whether its disk has completed no write for two election timeouts.
     pub is_disk_stalled: bool,
+    /// Whether it reaches neither a leader nor a quorum, and refuses requests that need one.
+    pub is_isolated: bool,
+    /// Whether it has had no coordinator for longer than a failover should take.
+    pub lacks_leader: bool,
 }
 
 impl Default for Standing {
@@ -37,6 +41,8 @@ impl Default for Standing {
             decided: 0,
             applied: 0,
             is_disk_stalled: false,
+            is_isolated: false,
+            lacks_leader: true,
         }
     }
 }
@@ -55,6 +61,8 @@ pub(crate) struct Observations {
     is_stale: bool,
     /// When the current leader was first seen.
     elected_at: Option<Time>,
+    /// The last time with a coordinator.
+    coordinated_at: Option<Time>,
     /// Since when no majority has been connected.
     isolated_since: Option<Time>,
     /// The last durable record while later ones wait, and since when that has been so.
@@ -76,7 +84,7 @@ impl Observations {
     }
 }
 
-impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
+impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// The standing as of the last flush; under load, all but `applied` may be [a moment](crate::Settings::status_interval)
     /// older.
     pub fn standing(&self) -> Standing {
@@ -119,10 +127,18 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         let connected = status.members.voters.iter().filter(|id| self.roster.is_connected(now, **id));
         let has_majority = connected.count() * 2 > status.members.voters.len();
         self.seen.isolated_since = (!has_majority).then(|| self.seen.isolated_since.unwrap_or(now));
+        let coordinator = self.coordinator(now, &status, has_majority);
+        let is_isolated = self.liveness.is_isolated;
+        self.seen.coordinated_at = coordinator.map(|_| now).or(self.seen.coordinated_at);
+        let is_failing_over = self.detects_failures()
+            && !is_isolated
+            && self.seen.coordinated_at.is_some_and(|at| now.since(at) < self.settings.election_timeout);
         let standing = Standing {
             role: status.role,
             leader: status.leader,
-            coordinator: self.coordinator(now, &status, has_majority),
+            coordinator,
+            is_isolated,
+            lacks_leader: coordinator.is_none() && !is_failing_over,
             term: status.term,
             decided: status.decided.0,
             applied: self.replica.applied().0,
@@ -130,17 +146,10 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
         };
         let before = std::mem::replace(&mut self.seen.standing, standing);
         (self.seen.peers, self.seen.last) = (status.peers, status.last.0);
-        let (leads, timeout) = (self.leads(), self.settings.election_timeout);
-        if !leads {
-            self.seen.inherited = None;
-        } else if !self.with_store(|store| store.lessor().is_leading()) {
-            self.seen.inherited = Some(self.seen.last);
+        self.observe_leases(now, standing.leader, standing.term);
+        if (before.leader, before.term) != (standing.leader, standing.term) {
+            self.liveness.check_at = Time::ZERO;
         }
-        self.with_store(|store| match (leads, store.lessor().is_leading()) {
-            (true, false) => store.promote_lessor(now, timeout),
-            (false, true) => store.lessor().demote(),
-            _ => {}
-        });
         if before.coordinator != standing.coordinator {
             self.on_new_coordinator(now);
         }
@@ -149,7 +158,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
                 true => {
                     tracing::warn!(after = ?self.stall_after(), "the disk has stalled; this member is not ready")
                 }
-                false => tracing::info!("the disk completes writes again"),
+                false => tracing::info!("the disk has recovered"),
             }
         }
         self.observe_members(now, status.members);
@@ -166,7 +175,9 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
 
     fn coordinator(&self, now: Time, status: &Status, has_majority: bool) -> Option<NodeId> {
         match P::COORDINATOR {
-            Coordinator::Leader => status.leader,
+            Coordinator::Leader => {
+                status.leader.filter(|leader| !self.liveness.rules_out(*leader, status.term))
+            }
             Coordinator::Majority if !has_majority => None,
             // Without a total order, each member manages its own revisions and quota.
             Coordinator::Anyone if P::ORDER == Order::Causal => Some(self.id()),
@@ -186,7 +197,7 @@ impl<P: Described, M: HasStore, H: Host<P, M>> Node<P, M, H> {
             }
             (Coordinator::Leader, None) => tracing::warn!(term, "raft.node: lost leader"),
             (_, Some(coordinator)) => tracing::info!(%coordinator, "the coordinator has changed"),
-            (_, None) => tracing::warn!("no majority is connected"),
+            (_, None) => tracing::warn!("not connected to a quorum"),
         }
         self.retry_at = now;
         self.outside.waiters.park_sent(now);

@@ -19,6 +19,8 @@ pub(crate) enum Writer<W> {
     ChangeStep,
     /// The publication of this member's attributes.
     Publish,
+    /// Lease renewals.
+    Renewals,
 }
 
 /// Who waits for a read barrier.
@@ -55,6 +57,7 @@ pub(crate) enum Done {
     GateBarrier(u64, Result<(), Failure>),
     RequestBarrier(u64),
     InheritanceBarrier(u64),
+    Renewals(u64, Result<(), Failure>),
 }
 
 /// A wait, by its number.
@@ -141,6 +144,7 @@ impl<C: Callers> Waiters<C> {
             Writer::Client(writer) => callers.written(writer, payload.len(), outcome),
             Writer::ChangeStep => self.done.push(Done::ChangeStep(number, outcome.map(drop))),
             Writer::Publish => self.done.push(Done::Publish(outcome.map(drop))),
+            Writer::Renewals => self.done.push(Done::Renewals(number, outcome.map(drop))),
         }
     }
 
@@ -151,7 +155,9 @@ impl<C: Callers> Waiters<C> {
                 (Reader::Handover(waiter), _) => callers.released(waiter, Ok(())),
                 (Reader::Gate(number), _) => self.done.push(Done::GateBarrier(number, outcome.clone())),
                 (Reader::Publish, _) => self.done.push(Done::PublishBarrier(outcome.clone())),
-                (Reader::Inheritance(end), Ok(())) => self.done.push(Done::InheritanceBarrier(end)),
+                (Reader::Inheritance(end), Ok(()) | Err(Failure::Unsupported(_))) => {
+                    self.done.push(Done::InheritanceBarrier(end))
+                }
                 (Reader::Inheritance(_), Err(_)) => {}
                 // Where barriers are refused permanently (asynchronous replication after a failover), the leader
                 // relies on its clock.
@@ -316,6 +322,28 @@ impl<C: Callers> Waiters<C> {
             Who::Barrier(number) => self.barriers.contains_key(number),
             Who::Request(number) => self.requests.contains_key(number),
         });
+    }
+
+    /// Fails all waits because the member is isolated. Only commands that wait for a retry are certainly not applied.
+    pub(crate) fn fail_isolated(&mut self, callers: &mut C) {
+        for who in self.unpark() {
+            if let Who::Command(_) = who {
+                self.fail(who, Failure::Isolated, callers);
+            }
+        }
+        while let Some((_, who)) = self.deadlines.pop_front() {
+            let is_change = |number| {
+                self.requests.get(&number).is_some_and(
+                    |it| matches!(&it.request, MemberRequest::Change(change) if change.is_repeat),
+                )
+            };
+            let failure = match who {
+                Who::Barrier(_) => Failure::NoLeader,
+                Who::Request(number) if !is_change(number) => Failure::NoLeader,
+                Who::Command(_) | Who::Request(_) => Failure::TimedOut(Cause::ConnectionLost),
+            };
+            self.fail(who, failure, callers);
+        }
     }
 
     /// Fails all waits because the member stops.

@@ -10,14 +10,15 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use synod_core::Level;
 use synod_core::{
-    Audience, Command, CommandId, Frozen, Index, Machine, NodeId, SnapshotRef, SnapshotSource, Stamp, Vector,
+    Audience, Command, CommandId, Frozen, Index, Machine, Merging, NodeId, SnapshotRef, SnapshotSource,
+    Stamp, Tuning, Vector,
 };
-use synod_kv::level::Level;
 use synod_kv::op::RangeRequest;
 use synod_kv::snapshot::FrozenStore;
 use synod_kv::{OpError, Store};
-use synod_node::HasStore;
+use synod_node::Application;
 
 use crate::ask::first_pair;
 pub use crate::ask::{Answer, Ask, Pair, SCRAP_KEYS, Said, Way, key_name, key_number};
@@ -148,16 +149,16 @@ impl Machine for Audited {
     type Reply = Said;
     type Frozen = FrozenAudited;
 
-    fn expect(&mut self, commands: &[Command]) {
-        self.store.expect(commands);
+    fn tuning(&mut self) -> Option<&mut dyn Tuning> {
+        Some(self)
     }
 
-    fn is_one_write(command: &Command) -> bool {
-        Store::is_one_write(command)
+    fn merging(&mut self) -> Option<&mut dyn Merging<Said, FrozenAudited>> {
+        Some(self)
     }
 
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Said {
-        if self.is_older && Level::of_command(&command.payload) > Level::UNANNOUNCED {
+        if self.is_older && synod_kv::level::of_command(&command.payload) > Level::UNANNOUNCED {
             self.audit(at, command);
             return Said { revision: self.store.revision(), answer: Answer::Error(OpError::UnknownCommand) };
         }
@@ -171,6 +172,47 @@ impl Machine for Audited {
         reply.answer == Answer::Error(OpError::UnknownCommand)
     }
 
+    fn freeze(&self) -> FrozenAudited {
+        let seen = self.seen.clone().unwrap_or_default();
+        FrozenAudited {
+            store: self.store.freeze(),
+            count: self.count,
+            chain: self.chain,
+            seen,
+            ballast: self.ballast,
+        }
+    }
+
+    fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
+        let theirs = Contained::read(source)?;
+        self.store.restore(&theirs.store)?;
+        if self.is_older && self.store.level() > Level::UNANNOUNCED {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+        (self.count, self.chain) = (theirs.count, theirs.chain);
+        if let Some(known) = &mut self.seen {
+            *known = theirs.seen;
+        }
+        Ok(())
+    }
+}
+
+impl Tuning for Audited {
+    fn expect(&mut self, commands: &[Command]) {
+        self.store.expect(commands);
+    }
+
+    fn is_one_write(&self, command: &Command) -> bool {
+        self.store.is_one_write(command)
+    }
+
+    /// Runs take snapshots often, also while overwritten values wait for a compaction.
+    fn superseded_bytes(&self) -> u64 {
+        0
+    }
+}
+
+impl Merging<Said, FrozenAudited> for Audited {
     fn stamped(&mut self, stamp: &Stamp) {
         self.past = self.store.vector().cloned().unwrap_or_default();
         self.store.stamped(stamp);
@@ -201,34 +243,12 @@ impl Machine for Audited {
             ballast: self.ballast,
         })
     }
-
-    fn freeze(&self) -> FrozenAudited {
-        let seen = self.seen.clone().unwrap_or_default();
-        FrozenAudited {
-            store: self.store.freeze(),
-            count: self.count,
-            chain: self.chain,
-            seen,
-            ballast: self.ballast,
-        }
-    }
-
-    fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
-        let theirs = Contained::read(source)?;
-        self.store.restore(&theirs.store)?;
-        if self.is_older && self.store.level() > Level::UNANNOUNCED {
-            return Err(io::ErrorKind::Unsupported.into());
-        }
-        (self.count, self.chain) = (theirs.count, theirs.chain);
-        if let Some(known) = &mut self.seen {
-            *known = theirs.seen;
-        }
-        Ok(())
-    }
 }
 
-impl HasStore for Audited {
-    fn with_store<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R {
+impl Application for Audited {
+    type State = Store;
+
+    fn with_state<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R {
         work(&mut self.store)
     }
 }

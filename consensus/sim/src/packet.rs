@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use synod_node::Envelope;
+use synod_node::{Beat, Envelope};
 use synod_replica::Packet;
 
 /// One line for a packet, without the bytes of snapshots.
@@ -36,5 +36,8 @@ pub(crate) fn show_envelope<M: Debug>(envelope: &Envelope<M>) -> String {
         Envelope::Packet(packet) => show_packet(packet),
         Envelope::Request(_, request) => format!("Request {{ {request:?} }}"),
         Envelope::Reply(_, reply) => format!("Response {{ {reply:?} }}"),
+        Envelope::Beat(Beat { term, leader, unreachable, .. }) => {
+            format!("Beat {{ term: {term}, leader: {leader:?}, unreachable: {unreachable:?} }}")
+        }
     }
 }

@@ -154,10 +154,12 @@ pub(crate) fn fault<O>(kind: FaultKind, rng: &mut Rng, plan: &Plan<O>) -> Option
         FaultKind::Transfer => Some(Fault::Transfer { draw }),
         FaultKind::ZeroedEnd => harm(rng, Damage::ZeroedEnd),
         FaultKind::Reset => Some(Fault::Reset { target }),
+        FaultKind::FalseHint => Some(Fault::FalseHint { target: Target::Leader(draw), lasts: down }),
         FaultKind::Growth => Some(Fault::Grow { voters: 3 + 2 * (plan.keys as usize % 2), draw }),
         FaultKind::OlderRelease if rng.chance(0.4) => Some(Fault::NewCommand { draw }),
         FaultKind::OlderRelease => Some(Fault::Upgrade { target, may_roll_back: rng.chance(0.3), down }),
         FaultKind::Bandwidth
+        | FaultKind::MissingHint
         | FaultKind::Delay
         | FaultKind::Loss
         | FaultKind::Duplicate

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use synod_core::{Described as _, NodeId, Order, Rng, Time};
+pub use synod_node::Detection;
 
 use crate::client::Workload;
 use crate::family::{Clocks, Family, Finality};
@@ -103,6 +104,10 @@ pub struct Plan<O> {
     pub changes: Changes,
     /// Whether members hold requests until there is a leader, as the server does, or refuse them at once.
     pub waits_for_leader: bool,
+    /// How members detect failures.
+    pub detection: Detection,
+    /// The members with a higher priority for leadership.
+    pub preferred: Vec<NodeId>,
     /// The memory that a member's writes may hold while they wait for its disk.
     pub unsynced_bytes_max: usize,
     /// The faults.
@@ -280,6 +285,9 @@ pub fn draw<F: Family>(
         older,
         changes: if is_requested { Changes::Requested } else { Changes::Direct },
         waits_for_leader: rng.chance(0.5),
+        detection: [Detection::Off, Detection::Fixed, Detection::Adaptive, Detection::Adaptive]
+            [rng.below(4) as usize],
+        preferred: (1..=nodes).map(NodeId).filter(|_| rng.chance(0.1)).collect(),
         unsynced_bytes_max: if rng.chance(0.5) && faults.has(FaultKind::StuckDisk) {
             8 << 10
         } else {
@@ -376,6 +384,8 @@ pub fn long_life<F: Family>(
         [FaultKind::Byzantine, FaultKind::Bandwidth, FaultKind::Growth, FaultKind::OlderRelease];
     plan.faults = for_short_runs.into_iter().fold(FaultSet::all(), FaultSet::without);
     plan.changes = Changes::Direct;
+    // Beats would multiply the events of a year.
+    plan.detection = Detection::Off;
     plan.rates = Rates::calm(Duration::from_millis(20), Duration::from_millis(10));
     (plan.rates.loss, plan.rates.duplication, plan.rates.corruption) = (0.001, 0.001, 0.0001);
     (plan.rates.doublings_max, plan.rates.encoded) = (6, 0.01);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use synod_core::{Audience, Command, CommandId, Frozen, Index, Machine, NodeId, SnapshotRef};
+use synod_core::{Audience, Command, CommandId, Frozen, Index, Machine, Merging, NodeId, SnapshotRef, Stamp};
 
 /// The applied commands; a reply is their number so far.
 #[derive(Clone, Debug, Default)]
@@ -42,14 +42,8 @@ impl Machine for Tally {
         self.clone()
     }
 
-    /// Its own commands, followed by those that only the other has.
-    fn merge(&self, other: &SnapshotRef, _at: Index) -> io::Result<Tally> {
-        let mut theirs = Tally::default();
-        theirs.restore(other)?;
-        let mut both = self.clone();
-        let known: BTreeSet<CommandId> = both.applied.iter().map(|(_, id, _)| *id).collect();
-        both.applied.extend(theirs.applied.into_iter().filter(|(_, id, _)| !known.contains(id)));
-        Ok(both)
+    fn merging(&mut self) -> Option<&mut dyn Merging<Self::Reply, Tally>> {
+        Some(self)
     }
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
@@ -85,4 +79,20 @@ fn decode(mut bytes: Bytes) -> Option<Vec<(Index, CommandId, Bytes)>> {
         applied.push((Index(at), CommandId { origin: NodeId(origin), number }, bytes.split_to(length)));
     }
     Some(applied)
+}
+
+impl Merging<u64, Tally> for Tally {
+    fn apply_stamped(&mut self, at: Index, _: &Stamp, command: &Command, audience: Audience) -> u64 {
+        self.apply(at, command, audience)
+    }
+
+    /// Its own commands, followed by those that only the other has.
+    fn merge(&self, other: &SnapshotRef, _at: Index) -> io::Result<Tally> {
+        let mut theirs = Tally::default();
+        theirs.restore(other)?;
+        let mut both = self.clone();
+        let known: BTreeSet<CommandId> = both.applied.iter().map(|(_, id, _)| *id).collect();
+        both.applied.extend(theirs.applied.into_iter().filter(|(_, id, _)| !known.contains(id)));
+        Ok(both)
+    }
 }

@@ -142,7 +142,7 @@ pub fn rough_plan<F: Family>(
     faults: FaultSet,
     lasts: Duration,
 ) -> Result<PlanOf<F>, RunOptionsError> {
-    use synod_sim::swarm::{RunOptions, draw};
+    use synod_sim::swarm::{Detection, RunOptions, draw};
     // What a seed draws of the options is not wanted here: it is drawn from one seed for all, and set as far as it has names.
     let mut scratch = F::options(&mut Rng::new(1));
     let usual = USUAL.iter().chain(&MESSAGES).copied();
@@ -155,6 +155,8 @@ pub fn rough_plan<F: Family>(
     (plan.clients, plan.watchers, plan.passers, plan.loyal) = (0, 0, false, false);
     // The experiments tell a refusal from a timeout.
     plan.waits_for_leader = false;
+    // The claims are about the protocols with their own timeouts.
+    (plan.detection, plan.preferred) = (Detection::Off, Vec::new());
     plan.snapshot_every = 1 << 40;
     plan.applies_max = 8192;
     plan.patience = plan.answer * 2;

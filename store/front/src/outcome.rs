@@ -13,6 +13,8 @@ impl From<Failure> for Status {
     fn from(failure: Failure) -> Status {
         match failure {
             Failure::NoLeader => no_leader(),
+            // etcd's Go client retries a write at its next endpoint after exactly this message, and after no other.
+            Failure::Isolated => Status::new(Code::Unavailable, "there is no connection available"),
             Failure::NotLeader => not_leader(),
             Failure::LeaderChanged => leader_changed(),
             Failure::Busy => too_many_requests(),

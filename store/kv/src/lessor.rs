@@ -1,7 +1,8 @@
 //! The expiry of leases, which only the leader's clock decides (etcd's lessor).
 //!
-//! Nothing here is replicated. A new leader renews every lease (to its remaining time, if there is a
-//! checkpoint) and extends it by the time of the election; so a lease never expires early, and may live longer.
+//! Nothing here is replicated. But grants and renewals go through the log, so every replica knows by its own clock when
+//! a lease ends at the latest. A new leader continues from there, and adds the time of the election: a lease never
+//! expires early, and outlives its TTL only a little.
 //! The time is an argument; a lease that was granted since the last call starts to run at the next one.
 //!
 //! An expired lease can no longer be renewed, even if its revocation has not been decided yet: otherwise a
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use synod_core::Time;
+use synod_core::{Renewal, Time};
 
 use crate::lease::{Lease, Leases};
 use crate::mutants::Mutant;
@@ -34,15 +35,6 @@ pub fn ttl_min(election_timeout: Duration) -> i64 {
     i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX).max(1)
 }
 
-/// The result of a renewal.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Renewed {
-    /// The new time to live in seconds.
-    pub ttl: i64,
-    /// A checkpoint to propose, because the log still holds a shorter remaining time.
-    pub checkpoint: Option<Op>,
-}
-
 #[derive(Clone, Copy, Debug)]
 struct Soft {
     ttl: i64,
@@ -56,7 +48,24 @@ struct Soft {
     noted: bool,
 }
 
-/// The expiry times of all leases, while this replica leads.
+/// Upper bounds for the ends of leases, from the times at which this replica applied their grants and renewals.
+#[derive(Debug, Default)]
+struct Bounds {
+    ends: HashMap<i64, Time, FixedState>,
+    /// Leases that were granted or renewed since the last call with the time, with their TTLs.
+    fresh: Vec<(i64, i64)>,
+    /// Leases that are not in `ends` may have been renewed until this time; `None`: until the next call with the time.
+    unknown_until: Option<Time>,
+}
+
+impl Bounds {
+    fn end(&self, id: i64, lease: &Lease, now: Time) -> Time {
+        let otherwise = || self.unknown_until.unwrap_or(now) + seconds(lease.ttl);
+        self.ends.get(&id).copied().unwrap_or_else(otherwise).clamp(now, now + seconds(left(lease)))
+    }
+}
+
+/// The expiry times of all leases while this replica leads, and their bounds at all times.
 #[derive(Debug, Default)]
 pub struct Lessor {
     leading: bool,
@@ -65,8 +74,7 @@ pub struct Lessor {
     by_due: BTreeSet<(Time, i64)>,
     /// By the time of the next checkpoint; only long leases.
     by_checkpoint: BTreeSet<(Time, i64)>,
-    /// Granted since the last call with the time.
-    fresh: Vec<i64>,
+    bounds: Bounds,
 }
 
 fn seconds(count: i64) -> Duration {
@@ -80,13 +88,14 @@ impl Lessor {
         self.leading
     }
 
-    /// Starts to lead: renews every lease, and extends it by `extension`.
+    /// Starts to lead: every lease ends `extension` after its bound.
     pub fn promote(&mut self, leases: &Leases, now: Time, extension: Duration) {
         self.demote();
+        self.advance(now);
         self.leading = true;
         let share = if Mutant::LeaseHalfOver.is_on() { 2 } else { 1 };
-        let mut ends: Vec<(Time, i64)> =
-            leases.iter().map(|(id, lease)| (now + seconds(left(lease)) / share + extension, id)).collect();
+        let end = |(id, lease)| (now + self.bounds.end(id, lease, now).since(now) / share + extension, id);
+        let mut ends: Vec<(Time, i64)> = leases.iter().map(end).collect();
         ends.sort_unstable();
         // Leases that expire in the same second, beyond the maximum for a second, are delayed by whole seconds.
         let mut window = Time::ZERO;
@@ -106,40 +115,55 @@ impl Lessor {
 
     /// Stops leading: no lease expires here any more.
     pub fn demote(&mut self) {
-        *self = Lessor::default();
+        *self = Lessor { bounds: std::mem::take(&mut self.bounds), ..Lessor::default() };
+    }
+
+    /// Any lease may have been renewed until now, without a command in the log.
+    pub fn assume_renewed(&mut self, now: Time) {
+        self.bounds.ends.clear();
+        self.bounds.unknown_until = Some(now);
     }
 
     /// A lease was granted; it starts to run at the next call with the time.
     pub(crate) fn granted(&mut self, id: i64, lease: &Lease) {
         if self.leading {
             self.leases.insert(id, soft(lease));
-            self.fresh.push(id);
         }
+        // Marks the lease as existing, until `advance` sets its bound.
+        self.bounds.ends.insert(id, Time(u64::MAX));
+        self.bounds.fresh.push((id, lease.ttl));
     }
 
     /// A lease was revoked.
     pub(crate) fn revoked(&mut self, id: i64) {
+        self.bounds.ends.remove(&id);
         if let Some(soft) = self.leases.remove(&id) {
             self.by_due.remove(&(soft.due, id));
             self.by_checkpoint.remove(&(soft.checkpoint, id));
         }
     }
 
-    /// A checkpoint of a lease was applied.
-    pub(crate) fn noted(&mut self, id: i64, remaining: i64) {
+    /// A checkpoint of a lease was applied. One without a remaining time is a renewal.
+    pub(crate) fn noted(&mut self, id: i64, lease: &Lease) {
         if let Some(soft) = self.leases.get_mut(&id) {
-            soft.noted = remaining > 0;
+            soft.noted = lease.remaining > 0;
+        }
+        if lease.remaining == 0 {
+            self.bounds.ends.insert(id, Time(u64::MAX));
+            self.bounds.fresh.push((id, lease.ttl));
         }
     }
 
-    /// Passes the time: leases granted since the last call start to run now.
+    /// Passes the time: leases granted or renewed since the last call start to run now.
     pub fn advance(&mut self, now: Time) {
-        for id in std::mem::take(&mut self.fresh) {
-            // Skip leases that were revoked or renewed in between.
-            if let Some(soft) = self.leases.get(&id)
-                && soft.end.is_none()
-            {
-                self.start(id, now + seconds(soft.ttl), now);
+        self.bounds.unknown_until.get_or_insert(now);
+        for (id, ttl) in std::mem::take(&mut self.bounds.fresh) {
+            let end = now + seconds(ttl);
+            self.bounds.ends.entry(id).and_modify(|bound| *bound = end);
+            // A renewal may be inherited from the previous leader. It cannot save a lease that is being revoked.
+            let is_extended = |soft: &Soft| soft.end.is_none_or(|before| before < end && soft.due == before);
+            if self.leases.get(&id).is_some_and(is_extended) {
+                self.start(id, end, now);
             }
         }
     }
@@ -161,15 +185,14 @@ impl Lessor {
 
     /// Renews a lease to its full time; `None` if it does not exist, has expired, or this replica does not
     /// lead.
-    pub fn renew(&mut self, id: i64, now: Time) -> Option<Renewed> {
+    pub fn renew(&mut self, id: i64, now: Time) -> Option<Renewal> {
         self.advance(now);
         let soft = *self.leases.get(&id)?;
         if soft.end.is_none_or(|end| end <= now) && !Mutant::LeaseRenewsWhenOver.is_on() {
             return None;
         }
         self.start(id, now + seconds(soft.ttl), now);
-        let checkpoint = soft.noted.then(|| Op::LeaseCheckpoint { remaining: vec![(id, 0)] });
-        Some(Renewed { ttl: soft.ttl, checkpoint })
+        Some(Renewal { ttl: soft.ttl, has_checkpoint: soft.noted })
     }
 
     /// The remaining time of a lease, zero if it has expired; `None` if this replica does not know.
@@ -230,7 +253,7 @@ fn soft(lease: &Lease) -> Soft {
     Soft { ttl: lease.ttl, end: None, due: Time::ZERO, checkpoint: Time::ZERO, noted: lease.remaining > 0 }
 }
 
-/// The seconds for which a new leader renews a lease.
+/// The most seconds that a lease has left.
 fn left(lease: &Lease) -> i64 {
     if lease.remaining > 0 { lease.remaining } else { lease.ttl }
 }
@@ -317,7 +340,7 @@ mod tests {
         assert_eq!(next.remaining(1, Time::ZERO), Some(SECOND * 3301));
         let renewed = next.renew(1, Time::ZERO).unwrap();
         assert_eq!(renewed.ttl, 3600);
-        assert_eq!(renewed.checkpoint, Some(Op::LeaseCheckpoint { remaining: vec![(1, 0)] }));
+        assert!(renewed.has_checkpoint);
     }
 
     /// The shortest lease is one and a half election timeouts, rounded up to seconds.
@@ -326,5 +349,22 @@ mod tests {
         assert_eq!(ttl_min(Duration::from_millis(1000)), 2);
         assert_eq!(ttl_min(Duration::from_millis(100)), 1);
         assert_eq!(ttl_min(Duration::from_millis(5000)), 8);
+    }
+
+    /// A new leader continues from the last grant or renewal that it applied, unless renewals may be missing.
+    #[test]
+    fn a_new_leader_keeps_the_remaining_time() {
+        let leases = leases(&[(1, 10), (2, 10)]);
+        let (mut lessor, at) = (Lessor::default(), |seconds| Time::ZERO + SECOND * seconds);
+        leases.iter().for_each(|(id, lease)| lessor.granted(id, lease));
+        lessor.advance(at(0));
+        lessor.noted(2, leases.get(2).unwrap());
+        lessor.advance(at(5));
+        lessor.promote(&leases, at(8), SECOND);
+        assert_eq!([1, 2].map(|id| lessor.remaining(id, at(8))), [Some(SECOND * 3), Some(SECOND * 8)]);
+
+        lessor.assume_renewed(at(7));
+        lessor.promote(&leases, at(8), SECOND);
+        assert_eq!(lessor.remaining(1, at(8)), Some(SECOND * 10));
     }
 }

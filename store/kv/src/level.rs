@@ -3,30 +3,18 @@
 //! Members announce their level when they connect. A command is proposed only when all of them know it, because one
 //! that does not would have to stop.
 
-use synod_core::WireError;
+use synod_core::{Level, WireError};
 
 use crate::op_wire::{AUTH, SIGNED};
 use crate::{OpError, Store};
 
-/// What a release understands; each level includes the lower ones.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Level(pub u64);
-
-impl Level {
-    /// Releases that announce nothing. Some of them know users, but they cannot be told from the others.
-    pub const UNANNOUNCED: Level = Level(0);
-    /// Users and roles; membership changes that the coordinator checks.
-    pub const USERS: Level = Level(1);
-    /// This release.
-    pub const CURRENT: Level = Level::USERS;
-
-    /// The level that the command with this payload needs.
-    #[must_use]
-    pub fn of_command(payload: &[u8]) -> Level {
-        match payload.first() {
-            Some(&(AUTH | SIGNED)) => Level::USERS,
-            _ => Level::UNANNOUNCED,
-        }
+/// The level that the command with this payload needs. Some releases that announce no level know users, but they cannot
+/// be distinguished from the others.
+#[must_use]
+pub fn of_command(payload: &[u8]) -> Level {
+    match payload.first() {
+        Some(&(AUTH | SIGNED)) => Level::USERS,
+        _ => Level::UNANNOUNCED,
     }
 }
 
@@ -74,7 +62,7 @@ mod tests {
     #[test]
     fn users_raise_the_level() {
         let (mut store, role) = (Store::new(), Op::Auth(AuthOp::RoleAdd { role: "r".into() }).payload());
-        assert_eq!((store.level(), Level::of_command(&role)), (Level::UNANNOUNCED, Level::USERS));
+        assert_eq!((store.level(), of_command(&role)), (Level::UNANNOUNCED, Level::USERS));
         stops_the_member(&mut store, &role);
         assert_eq!(store.level(), Level::USERS);
     }

@@ -71,19 +71,22 @@ fn texts_from(from: &mut Reader, what: &'static str) -> Result<Vec<String>, Wire
     Ok(texts)
 }
 
-impl Wire for MemberAttributes {
+/// A member's attributes in the store's encoding.
+pub(crate) struct WireAttributes(pub(crate) MemberAttributes);
+
+impl Wire for WireAttributes {
     fn encode(&self, out: &mut BytesMut) {
-        put_text(out, &self.name);
-        put_texts(out, &self.client_urls);
-        put_texts(out, &self.peer_urls);
+        put_text(out, &self.0.name);
+        put_texts(out, &self.0.client_urls);
+        put_texts(out, &self.0.peer_urls);
     }
 
     fn decode(from: &mut Reader) -> Result<Self, WireError> {
-        Ok(MemberAttributes {
+        Ok(WireAttributes(MemberAttributes {
             name: text_from(from, "member name")?,
             client_urls: texts_from(from, "client urls")?,
             peer_urls: texts_from(from, "peer urls")?,
-        })
+        }))
     }
 }
 
@@ -138,7 +141,7 @@ impl Wire for Op {
             Op::MemberPublish { node, attributes } => {
                 out.put_u8(MEMBER_PUBLISH);
                 put_u64(out, *node);
-                attributes.encode(out);
+                WireAttributes(attributes.clone()).encode(out);
             }
             Op::MemberForget { node } => {
                 out.put_u8(MEMBER_FORGET);
@@ -190,7 +193,7 @@ fn decode_tagged(tag: u8, from: &mut Reader) -> Result<Op, WireError> {
             Op::Alarm(if raise { AlarmAction::Activate(alarm) } else { AlarmAction::Deactivate(alarm) })
         }
         MEMBER_PUBLISH => {
-            Op::MemberPublish { node: from.u64("member")?, attributes: MemberAttributes::decode(from)? }
+            Op::MemberPublish { node: from.u64("member")?, attributes: WireAttributes::decode(from)?.0 }
         }
         MEMBER_FORGET => Op::MemberForget { node: from.u64("member")? },
         SET_QUOTA => Op::SetQuota { bytes: from.u64("quota")? },

@@ -40,6 +40,7 @@ use crate::mutants::Mutant;
 use crate::mvcc::Mvcc;
 use crate::once::Clients;
 use crate::op::{Alarm, MemberAttributes};
+use crate::op_wire::WireAttributes;
 use crate::op_wire::{decode_alarm, encode_alarm};
 use crate::record::put_varint;
 use crate::slot::{Slot, Version};
@@ -179,7 +180,7 @@ impl Frozen for FrozenStore {
         }
         to.number(self.members.len() as u64)?;
         for (node, attributes) in &self.members {
-            let attributes = attributes.to_bytes();
+            let attributes = WireAttributes(attributes.clone()).to_bytes();
             to.number(*node)?;
             to.number(attributes.len() as u64)?;
             to.bytes(&attributes)?;
@@ -433,9 +434,9 @@ impl State {
         for _ in 0..from.count("members")? {
             let node = from.number("member")?;
             let length = from.count("member attributes")?;
-            let attributes = MemberAttributes::decode_all(Bytes::copy_from_slice(from.take(length)?));
+            let attributes = WireAttributes::decode_all(Bytes::copy_from_slice(from.take(length)?));
             let attributes = attributes.map_err(|_| bad("member attributes"))?;
-            members.insert(node, attributes);
+            members.insert(node, attributes.0);
         }
         let mut leases = Leases::default();
         for _ in 0..from.count("leases")? {

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use synod_core::Merging as _;
 use synod_core::{
     Audience, Command, CommandId, Frozen, Index, Machine, NodeId, Rng, SnapshotRef, Stamp, Vector, Wire,
 };

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use synod_core::Tuning as _;
 use synod_core::{Audience, Command, CommandId, Frozen, Index, Machine, NodeId, SnapshotRef, Time};
 use synod_kv::op::{
     Alarm, AlarmAction, AlarmKind, Compare, CompareResult, CompareTarget, Content, DeleteRange,

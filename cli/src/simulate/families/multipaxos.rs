@@ -51,6 +51,7 @@ impl Family for Simulated<MultiPaxos> {
             options.accept_bytes_max = rng.between(1, 2_000) as usize;
             options.inflight_max = rng.between(1, 4) as usize;
             options.window_max = rng.between(1, 8);
+            options.seals = true;
             options.log_bytes_max = rng.between(100, 20_000) as usize;
             options.backlog_bytes_max = options.log_bytes_max * rng.between(2, 10) as usize;
         }

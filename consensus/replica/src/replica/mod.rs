@@ -518,7 +518,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     fn apply<W: World<P, M>>(&mut self, at: Index, batch: &Batch, world: &mut W) -> Result<(), Halt> {
         self.count(batch);
         for commands in batch.chunks(EXPECTED) {
-            self.machine.expect(commands);
+            if let Some(tuning) = self.machine.tuning() {
+                tuning.expect(commands);
+            }
             for command in commands {
                 let waits = command.id.origin == self.id
                     && !self.history.as_mut().is_some_and(|history| history.was_answered(command.id));
@@ -535,7 +537,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// Counts a batch that is about to be applied. The protocol may drop it now, while its record still holds it.
     fn count(&mut self, batch: &Batch) {
-        let bytes = self.snapshots.growth.applied(batch, M::is_one_write);
+        let tuning = self.machine.tuning();
+        let is_one_write =
+            |command: &Command| tuning.as_ref().is_some_and(|tuning| tuning.is_one_write(command));
+        let bytes = self.snapshots.growth.applied(batch, is_one_write);
         self.hold(bytes);
     }
 
@@ -567,7 +572,7 @@ fn refuse_read<P: Protocol, M: Machine, W: World<P, M>>(
     }
 }
 
-/// How many commands ahead are passed to [`Machine::expect`]: few enough that the prefetched memory is still
+/// How many commands ahead are passed to [`Tuning::expect`](synod_core::Tuning::expect): few enough that the prefetched memory is still
 /// cached when they are applied.
 const EXPECTED: usize = 64;
 

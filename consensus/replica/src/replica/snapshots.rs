@@ -293,7 +293,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let is_wanted = std::mem::take(&mut self.snapshots.is_wanted);
         // Without one final order, everything after the snapshot stays in memory, so it cannot wait.
         let can_wait = P::HAS_ONE_ORDER && self.history.is_none();
-        let superseded = || if can_wait { self.machine.superseded_bytes() } else { 0 };
+        let tuning = self.machine.tuning().filter(|_| can_wait);
+        let superseded = || tuning.as_ref().map_or(0, |tuning| tuning.superseded_bytes());
         if !is_wanted && !again && !self.snapshots.growth.is_due(at, superseded) {
             return;
         }

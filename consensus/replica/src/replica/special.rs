@@ -23,7 +23,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             Special::Adopt(_) => self.is_behind = true,
             Special::Stamped { at, stamp, body } => {
                 self.advance(at);
-                self.machine.stamped(&stamp);
+                if let Some(merging) = self.machine.merging() {
+                    merging.stamped(&stamp);
+                }
                 match body {
                     Stamped::Batch(batch) => {
                         self.apply_stamped(at, stamp, &batch, world)?;
@@ -40,7 +42,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             Special::Merge { at, snapshot } => {
                 let (frozen_at, failed) = (snapshot.at, |source| Halt::Restore { at: snapshot.at, source });
                 debug_assert!(at > self.applied && at > frozen_at, "a merged state holds more than either");
-                let merged = self.machine.merge(&snapshot, at).map_err(failed)?;
+                let merging =
+                    self.machine.merging().ok_or_else(|| failed(std::io::ErrorKind::Unsupported.into()))?;
+                let merged = merging.merge(&snapshot, at).map_err(failed)?;
                 self.snapshots.writing = Some(at);
                 world.io().save(at, merged);
             }
@@ -95,7 +99,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         for (place, command) in batch.iter().enumerate() {
             let waits = command.id.origin == self.id;
             let audience = if waits { Audience::Client } else { Audience::None };
-            let reply = self.machine.apply_stamped(at, &stamp.of_command(place), command, audience);
+            let reply = match self.machine.merging() {
+                Some(merging) => merging.apply_stamped(at, &stamp.of_command(place), command, audience),
+                None => self.machine.apply(at, command, audience),
+            };
             self.check_known(at, &reply)?;
             if waits {
                 world.reply(command.id, reply);

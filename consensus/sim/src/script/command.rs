@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{Change, Command, Described, Index, Members, NodeId, Order, Protocol, Time};
+use synod_core::{Change, Command, Described, Hint, Index, Members, NodeId, Order, Protocol, Status, Time};
 
 use super::cluster::{Cluster, show_members};
 use super::lies::Bend;
@@ -223,6 +223,18 @@ impl CommandLine<'_> {
                 cluster.cut.retain(|link| *link != (a, b) && *link != (b, a));
             }
             "heal" => cluster.cut.clear(),
+            "suspect" | "campaign" => {
+                let id = self.node(1, cluster)?;
+                let status = cluster.nodes[&id].replica.as_ref().map(|replica| replica.status());
+                let Some(Status { leader: Some(leader), term, .. }) = status else {
+                    return Err(self.wrong(1, "the node knows no leader"));
+                };
+                let hints = match self.words[0].1 {
+                    "suspect" => vec![Hint::Unreachable(leader), Hint::LeaderLost { leader, term }],
+                    _ => vec![Hint::Campaign { term }],
+                };
+                cluster.with(id, |replica, now| hints.into_iter().for_each(|hint| replica.hint(now, hint)));
+            }
             "transfer" => {
                 let (id, to) = (self.node(1, cluster)?, self.name(2)?);
                 cluster.with(id, |replica, now| replica.transfer_leadership(now, to));

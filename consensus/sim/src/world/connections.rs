@@ -6,12 +6,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use synod_core::Level;
 use synod_core::{NodeId, Time};
-use synod_kv::level::Level;
 use synod_node::{Greeting, KnownPeers, LinkEvent, Rejection};
 
 use super::{Event, Waits, World, turn_after_pause};
 use crate::family::Family;
+use crate::faults::FaultKind;
 use crate::swarm::Changes;
 use crate::trace::What;
 
@@ -51,6 +52,10 @@ enum Stage {
     /// The answer arrives.
     Answer(Result<Level, Rejection>),
     Closed,
+    /// The member is told that the connection has closed, or is up again, while it works all the time.
+    FalseHint {
+        is_up: bool,
+    },
 }
 
 impl<F: Family> World<F> {
@@ -97,7 +102,21 @@ impl<F: Family> World<F> {
     /// The dialling member learns that its connection has closed, unless the network hides that.
     pub(super) fn close(&mut self, from: NodeId, to: NodeId) {
         if self.is_up(from, to) && !self.network.is_cut(to, from) {
-            self.schedule(from, to, Duration::ZERO, Stage::Closed);
+            let is_late = self.plan.faults.has(FaultKind::MissingHint) && self.rng.chance(0.5);
+            if is_late {
+                *self.counts.faults.entry(FaultKind::MissingHint).or_default() += 1;
+            }
+            self.schedule(from, to, self.plan.election * u32::from(is_late), Stage::Closed);
+        }
+    }
+
+    /// Tells all others that their connection to this member has closed, and later that it is up.
+    pub(super) fn report_as_gone(&mut self, id: NodeId, lasts: Duration) {
+        for other in (1..=self.nodes.len() as u64).map(NodeId) {
+            if self.is_up(other, id) {
+                self.schedule(other, id, Duration::ZERO, Stage::FalseHint { is_up: false });
+                self.schedule(other, id, lasts, Stage::FalseHint { is_up: true });
+            }
         }
     }
 
@@ -167,6 +186,10 @@ impl<F: Family> World<F> {
             Stage::Closed => {
                 self.redial(from, to, Some(Duration::ZERO));
                 self.with(from, |member, now| member.link(now, to, LinkEvent::Down));
+            }
+            Stage::FalseHint { is_up } => {
+                let event = if is_up { LinkEvent::Up(self.node(to).level) } else { LinkEvent::Down };
+                self.with(from, |member, now| member.link(now, to, event));
             }
             _ if self.node(to).running.is_none() => self.redial(from, to, None),
             _ if self.is_parted(from, to) => self.redial(from, to, backoff),

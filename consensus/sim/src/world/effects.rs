@@ -1,6 +1,8 @@
 //! The effects of a member's flush: passes its state to the oracles, its packets to the network, and its replies to
 //! clients.
 
+use std::time::Duration;
+
 use synod_core::{NodeId, Role, Time};
 use synod_node::Stop;
 
@@ -29,6 +31,7 @@ impl<F: Family> World<F> {
             let node = &mut self.nodes[id.0 as usize - 1];
             let own = node.clock.shows(now);
             let Some(running) = &mut node.running else { return };
+            running.member.set_sync_time(if node.slow_until > now { node.slow } else { Duration::ZERO });
             let is_removed = match running.member.flush(own) {
                 Ok(()) => false,
                 Err(Stop::Removed) => true,
@@ -248,6 +251,9 @@ impl<F: Family> World<F> {
                 }
                 Reported::Latest(members) => self.start_added(&members),
                 Reported::Published => self.node(id).has_published = true,
+                Reported::Suspicion => {
+                    self.recorder.note(now, Some(id), || What::Note("suspects its leader".to_owned()))
+                }
             }
         }
         self.effects.reports = reports;

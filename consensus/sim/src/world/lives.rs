@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use synod_core::Level;
 use synod_core::{Config, Members, NodeId, Order, Time};
-use synod_kv::level::Level;
 use synod_kv::op::MemberAttributes;
-use synod_node::Settings;
+use synod_node::{Detection, Settings};
 use synod_replica::{CompactionPolicy, Halt, Limits, TransferLimits};
 
 use super::node::{End, Health, Member, Running};
@@ -46,6 +46,8 @@ impl<F: Family> World<F> {
         Settings {
             request_timeout: plan.patience.max(plan.answer * 4),
             waits_for_leader: plan.waits_for_leader,
+            detection: if node.level < Level::BEATS { Detection::Off } else { plan.detection },
+            leader_priority: u64::from(plan.preferred.contains(&id)),
             status_interval: Duration::ZERO,
             steady_after: self.steady_after(),
             background_budget: BACKGROUND_BUDGET,

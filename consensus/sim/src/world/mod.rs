@@ -36,8 +36,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use synod_core::Level;
 use synod_core::{CommandId, Index, Members, NodeId, Order, Protocol, Rng, Time, Vector};
-use synod_kv::level::Level;
 use synod_node::{Envelope, KnownPeers};
 
 use crate::byzantine::{Memory, SharedInbox};

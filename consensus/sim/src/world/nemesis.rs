@@ -183,6 +183,7 @@ impl<F: Family> World<F> {
             Fault::NewCommand { draw } => self.send_new_command(draw),
             Fault::Kill { target, .. }
             | Fault::Reset { target }
+            | Fault::FalseHint { target, .. }
             | Fault::Upgrade { target, .. }
             | Fault::Power { target, .. }
             | Fault::CrashAtDisk { target, .. }
@@ -288,6 +289,10 @@ impl<F: Family> World<F> {
             Fault::Reset { .. } => {
                 self.fault(Some(id), kind, Lasts::AMoment, || "its connections are reset".to_owned());
                 self.reset_connections(id);
+            }
+            Fault::FalseHint { lasts, .. } => {
+                self.fault(Some(id), kind, Lasts::AMoment, || "is falsely reported as gone".to_owned());
+                self.report_as_gone(id, lasts);
             }
             Fault::Upgrade { may_roll_back, down, .. } => self.change_release(id, may_roll_back, down),
             Fault::Harm { damage, down, .. } => self.harm(id, kind, damage, down),

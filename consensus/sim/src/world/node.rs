@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use synod_core::Level;
 use synod_core::{Index, NodeId, Role, Time};
-use synod_kv::level::Level;
 use synod_node::KnownPeers;
 use synod_replica::Replica;
 

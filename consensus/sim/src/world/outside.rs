@@ -30,6 +30,7 @@ pub(crate) enum Reported {
     /// The newest configuration, which a joining member would be told.
     Latest(Members),
     Published,
+    Suspicion,
 }
 
 /// The effects of a flush, by lane.
@@ -86,6 +87,8 @@ impl<P: Protocol> Host<P, Audited> for Effects<P> {
             Report::Configured(at, members) => Reported::Configured(at, members.clone()),
             Report::Members { latest, .. } => Reported::Latest(latest.clone()),
             Report::Published => Reported::Published,
+            Report::LeaderSuspected => Reported::Suspicion,
+            Report::FalseSuspicion | Report::HandingOver => return,
         });
     }
 }

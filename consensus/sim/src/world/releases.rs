@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
+use synod_core::Level;
 use synod_core::{NodeId, Protocol as _};
 use synod_kv::auth::AuthOp;
-use synod_kv::level::Level;
 use synod_kv::op::Op;
 
 use super::World;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use synod_core::Level;
 use synod_core::{Index, Members, NodeId, Role};
-use synod_kv::level::Level;
 use synod_node::{Edit, Guard, MemberChange, MemberRequest};
 
 use super::nemesis::{MACHINES_MAX, VOTERS_MAX};

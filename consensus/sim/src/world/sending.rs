@@ -62,6 +62,7 @@ impl Kinds {
             Envelope::Packet(Packet::Rejected { .. }) => kind.write_str("Rejected"),
             Envelope::Request(..) => kind.write_str("Request"),
             Envelope::Reply(..) => kind.write_str("Response"),
+            Envelope::Beat(_) => kind.write_str("Beat"),
         };
         self.all += 1;
         let count = match self.kinds.iter_mut().find(|(known, _)| *known == kind.0) {

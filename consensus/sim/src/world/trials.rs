@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use synod_core::{Described as _, NodeId};
+use synod_node::Detection;
 
 use super::{LIVENESS_ELECTIONS_MAX, World};
 use crate::family::Family;
@@ -27,7 +28,10 @@ impl<F: Family> World<F> {
         if !is_whole || self.ledger.judging() != Judging::Places {
             return;
         }
-        self.pause_the_leader();
+        // An adaptive detector and a preferred member may both replace a leader sooner.
+        if self.plan.detection != Detection::Adaptive && self.plan.preferred.is_empty() {
+            self.pause_the_leader();
+        }
         if self.plan.faults.has(FaultKind::Bandwidth) && F::Protocol::losses_max(voters.len()) > 0 {
             self.catch_up_under_load();
         }

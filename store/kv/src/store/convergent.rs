@@ -34,6 +34,7 @@ use crate::marks::{Convergent, Mark, Swept};
 use crate::op::{
     DeleteRange, DeleteReply, Op, OpReply, Put, PutReply, Reply, Txn, TxnOp, TxnOpReply, TxnReply,
 };
+use crate::op_wire::WireAttributes;
 use crate::txn::Writer;
 use crate::view::NO_END;
 
@@ -158,7 +159,7 @@ impl Store {
         }
         for (node, attributes) in &self.members {
             sum = mix(sum ^ node);
-            sum = mix(sum ^ u64::from(crc32c::crc32c(&attributes.to_bytes())));
+            sum = mix(sum ^ u64::from(crc32c::crc32c(&WireAttributes(attributes.clone()).to_bytes())));
         }
         sum
     }

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Weak;
 
-use synod_core::{Audience, Command, Index, Machine, SnapshotRef, Stamp};
+use synod_core::{Audience, Command, Index, Machine, Merging, SnapshotRef, Stamp, Tuning};
 
 use super::Store;
 use crate::error::OpError;
@@ -17,19 +17,12 @@ impl Machine for Store {
     type Reply = Reply;
     type Frozen = FrozenStore;
 
-    fn expect(&mut self, commands: &[Command]) {
-        // A single command has nothing to overlap its cache misses with.
-        if commands.len() > 1 {
-            self.mvcc.expect(commands.iter().filter_map(|command| Op::key_of(&command.payload)));
-        }
+    fn tuning(&mut self) -> Option<&mut dyn Tuning> {
+        Some(self)
     }
 
-    fn is_one_write(command: &Command) -> bool {
-        Op::key_of(&command.payload).is_some()
-    }
-
-    fn superseded_bytes(&self) -> u64 {
-        self.mvcc.superseded_bytes()
+    fn merging(&mut self) -> Option<&mut dyn Merging<Reply, FrozenStore>> {
+        Some(self)
     }
 
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
@@ -38,18 +31,6 @@ impl Machine for Store {
 
     fn is_unknown(reply: &Reply) -> bool {
         matches!(reply.result, Err(OpError::UnknownCommand))
-    }
-
-    fn stamped(&mut self, stamp: &Stamp) {
-        self.take_stamp(stamp);
-    }
-
-    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> Reply {
-        self.apply_stamped_command(at, stamp, command, audience)
-    }
-
-    fn merge(&self, other: &SnapshotRef, at: Index) -> io::Result<FrozenStore> {
-        self.merged(State::read(other)?, at).map(|merged| merged.freeze())
     }
 
     fn freeze(&self) -> FrozenStore {
@@ -81,6 +62,37 @@ impl Machine for Store {
     }
 }
 
+impl Tuning for Store {
+    fn expect(&mut self, commands: &[Command]) {
+        // A single command has nothing to overlap its cache misses with.
+        if commands.len() > 1 {
+            self.mvcc.expect(commands.iter().filter_map(|command| Op::key_of(&command.payload)));
+        }
+    }
+
+    fn is_one_write(&self, command: &Command) -> bool {
+        Op::key_of(&command.payload).is_some()
+    }
+
+    fn superseded_bytes(&self) -> u64 {
+        self.mvcc.superseded_bytes()
+    }
+}
+
+impl Merging<Reply, FrozenStore> for Store {
+    fn stamped(&mut self, stamp: &Stamp) {
+        self.take_stamp(stamp);
+    }
+
+    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> Reply {
+        self.apply_stamped_command(at, stamp, command, audience)
+    }
+
+    fn merge(&self, other: &SnapshotRef, at: Index) -> io::Result<FrozenStore> {
+        self.merged(State::read(other)?, at).map(|merged| merged.freeze())
+    }
+}
+
 impl Store {
     /// Replaces the replicated state; watchers continue at their revision in the new history.
     ///
@@ -88,9 +100,7 @@ impl Store {
     /// If only one of the two states has a total order; nothing has changed then.
     pub fn become_state(&mut self, state: State) -> io::Result<()> {
         if state.convergent.is_some() != self.convergent.is_some() {
-            return Err(bad(
-                "a store with a single order cannot become one without, nor the other way round",
-            ));
+            return Err(bad("a store cannot switch between protocols with and without a total order"));
         }
         self.mvcc = state.mvcc;
         let before = std::mem::replace(&mut self.leases, state.leases);
@@ -119,7 +129,7 @@ impl Store {
         self.frozen = Weak::new();
         // A leader never restores another replica's snapshot. If this replica leads after all, it is promoted
         // again.
-        self.lessor.demote();
+        self.lessor = Default::default();
         match state.convergent {
             None => self.hub.history_replaced(&self.mvcc.view),
             Some(theirs) => self.take_over(theirs),

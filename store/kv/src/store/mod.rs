@@ -28,6 +28,7 @@ mod deferred;
 mod founding;
 mod import;
 mod machine;
+mod managed;
 mod merge;
 mod once;
 mod plain;
@@ -52,6 +53,7 @@ use crate::op::{
     Alarm, AlarmAction, AlarmKind, MemberAttributes, Op, OpReply, Put, RangeReply, RangeRequest, Reply,
     Source, Txn, TxnReply,
 };
+use crate::op_wire::WireAttributes;
 use crate::scrub::Scrub;
 use crate::txn::{self, Writer};
 use crate::view::View;
@@ -169,8 +171,10 @@ impl Store {
             Op::LeaseRevoke { id } => self.lease_revoke(*id),
             Op::LeaseCheckpoint { remaining } => {
                 for (id, seconds) in remaining {
-                    if self.leases.checkpoint(*id, *seconds) {
-                        self.lessor.noted(*id, *seconds);
+                    if self.leases.checkpoint(*id, *seconds)
+                        && let Some(lease) = self.leases.get(*id)
+                    {
+                        self.lessor.noted(*id, lease);
                     }
                 }
                 Ok(OpReply::LeaseCheckpoint)
@@ -534,7 +538,7 @@ impl Store {
         }
         for (node, attributes) in &self.members {
             add(*node);
-            add(crc32c::crc32c(&attributes.to_bytes()).into());
+            add(crc32c::crc32c(&WireAttributes(attributes.clone()).to_bytes()).into());
         }
         if !self.clients.is_empty() {
             add(self.clients.digest());

@@ -1,6 +1,7 @@
 //! Large deletions over many leaves: a store that defers them, at any pace, equals one that does not.
 
 use bytes::Bytes;
+use synod_core::Tuning as _;
 use synod_core::{Audience, Frozen, Machine, NodeId, Rng};
 use synod_kv::Store;
 use synod_kv::history::History;

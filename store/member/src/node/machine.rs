@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use parking_lot::RwLock;
-use synod_core::{Audience, Command, Index, Machine, NodeId, Order, SnapshotRef, Stamp};
+use synod_core::{Merging, Tuning, Audience, Command, Index, Machine, NodeId, Order, SnapshotRef, Stamp};
 use synod_front::backend::SharedStore;
 use synod_kv::Store;
 use synod_kv::op::Reply;
 use synod_kv::snapshot::{FrozenStore as Frozen, State};
-use synod_node::HasStore;
+use synod_node::Application;
 
 /// The store as the replica's state machine; the services read it concurrently.
 pub(crate) struct SharedMachine {
@@ -43,19 +43,14 @@ impl Machine for SharedMachine {
     type Reply = Reply;
     type Frozen = Frozen;
 
-    fn expect(&mut self, commands: &[Command]) {
-        self.store.write().expect(commands);
-    }
 
-    fn is_one_write(command: &Command) -> bool {
-        Store::is_one_write(command)
-    }
 
-    fn superseded_bytes(&self) -> u64 {
-        self.store.read().superseded_bytes()
-    }
 
-    fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
+    fn tuning(&mut self) -> Option<&mut dyn Tuning> { Some(self) }
+
+fn merging(&mut self) -> Option<&mut dyn Merging<Reply, Frozen>> { Some(self) }
+
+fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
         self.store.write().apply(at, command, audience)
     }
 
@@ -63,17 +58,8 @@ impl Machine for SharedMachine {
         Store::is_unknown(reply)
     }
 
-    fn stamped(&mut self, stamp: &Stamp) {
-        self.store.write().stamped(stamp);
-    }
 
-    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> Reply {
-        self.store.write().apply_stamped(at, stamp, command, audience)
-    }
 
-    fn merge(&self, other: &SnapshotRef, at: Index) -> io::Result<Frozen> {
-        self.store.read().merge(other, at)
-    }
 
     fn freeze(&self) -> Frozen {
         self.store.read().freeze()
@@ -92,8 +78,40 @@ impl Machine for SharedMachine {
     }
 }
 
-impl HasStore for SharedMachine {
-    fn with_store<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R {
+impl Tuning for SharedMachine {
+    fn expect(&mut self, commands: &[Command]) {
+        self.store.write().expect(commands);
+    }
+
+    fn is_one_write(&self, command: &Command) -> bool {
+        synod_kv::op::Op::key_of(&command.payload).is_some()
+    }
+
+    fn superseded_bytes(&self) -> u64 {
+        self.store.read().superseded_bytes()
+    }
+
+}
+
+impl Merging<Reply, Frozen> for SharedMachine {
+    fn stamped(&mut self, stamp: &Stamp) {
+        self.store.write().stamped(stamp);
+    }
+
+    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> Reply {
+        self.store.write().apply_stamped(at, stamp, command, audience)
+    }
+
+    fn merge(&self, other: &SnapshotRef, at: Index) -> io::Result<Frozen> {
+        self.store.read().merge(other, at)
+    }
+
+}
+
+impl Application for SharedMachine {
+type State = Store;
+
+fn with_state<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R {
         work(&mut self.store.write())
     }
 }

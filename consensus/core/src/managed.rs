@@ -1,0 +1,131 @@
+//! What a node needs of a replicated state, beyond applying commands: a table of the members, and optionally leases.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::{NodeId, Time, Vector};
+
+/// A replicated state that a node can manage.
+pub trait Managed {
+    /// The members' attributes, by node ID.
+    fn member_table(&self) -> &BTreeMap<u64, MemberAttributes>;
+
+    /// The payload of a command of the node itself.
+    fn encode(command: NodeCommand) -> Bytes;
+
+    /// The highest level of a command that has changed this state.
+    fn level_in_use(&self) -> Level {
+        Level::UNANNOUNCED
+    }
+
+    /// The level that the command with this payload needs.
+    fn level_needed(_payload: &[u8]) -> Level {
+        Level::UNANNOUNCED
+    }
+
+    /// The commands that delete what else the state holds about a removed member.
+    fn cleanup_after(&self, _removed: NodeId) -> Vec<Bytes> {
+        Vec::new()
+    }
+
+    /// Called after each flush, for at most `budget` units of work that is not replicated. Returns whether more is left.
+    fn background_work(&mut self, _now: Time, _budget: usize) -> bool {
+        false
+    }
+
+    /// The vector clock of everything applied, for protocols without a total order.
+    fn applied_vector(&self) -> Option<&Vector> {
+        None
+    }
+
+    /// The expiry of leases, if the state has any.
+    fn lease_keeper(&mut self) -> Option<&mut dyn LeaseKeeper> {
+        None
+    }
+}
+
+/// A command that a node proposes by itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NodeCommand {
+    /// Changes nothing.
+    Noop,
+    /// Stores a member's attributes.
+    Publish(NodeId, MemberAttributes),
+    /// Deletes a member's attributes.
+    Forget(NodeId),
+}
+
+/// The expiry of leases, which only the leader's clock decides.
+pub trait LeaseKeeper {
+    /// Whether this replica decides when leases expire.
+    fn is_leading(&self) -> bool;
+    /// Starts to decide that. Every lease lives for at least `extension`, and that much longer than it would have.
+    fn promote(&mut self, now: Time, extension: Duration);
+    /// Stops deciding it.
+    fn demote(&mut self);
+    /// Leases may have been renewed until now without a command in the log.
+    fn assume_renewed(&mut self, now: Time);
+    /// Renews a lease here; `None` if it has expired or does not exist.
+    fn renew(&mut self, lease: i64, now: Time) -> Option<Renewal>;
+    /// The command that shows every replica that these leases were renewed.
+    fn renewal_command(&self, leases: &[i64]) -> Bytes;
+    /// The remaining time of a lease, and its TTL in seconds.
+    fn time_left(&self, lease: i64, now: Time) -> Option<(Duration, i64)>;
+    /// The commands that are due, for at most `count_max` leases; each with the lease that it revokes, if any.
+    fn due_commands(&mut self, now: Time, count_max: usize) -> Vec<(Option<i64>, Bytes)>;
+    /// When the next command is due.
+    fn deadline(&self) -> Option<Time>;
+}
+
+/// A renewed lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Renewal {
+    /// Its TTL in seconds.
+    pub ttl: i64,
+    /// Whether the log holds a shorter remaining time, which the renewal command resets.
+    pub has_checkpoint: bool,
+}
+
+/// A feature level: what a release understands. Each level includes the lower ones.
+///
+/// Members announce their level when they connect. A command or a message is used only when its receivers know it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Level(pub u64);
+
+impl Level {
+    /// Releases that announce nothing.
+    pub const UNANNOUNCED: Level = Level(0);
+    /// Users and roles; membership changes that the coordinator checks.
+    pub const USERS: Level = Level(1);
+    /// Beats for the failure detector; lease renewals in the log.
+    pub const BEATS: Level = Level(2);
+    /// This release.
+    pub const CURRENT: Level = Level::BEATS;
+}
+
+/// The attributes that a member publishes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemberAttributes {
+    /// Its name.
+    pub name: String,
+    /// Its client URLs.
+    pub client_urls: Vec<String>,
+    /// Its peer URLs.
+    pub peer_urls: Vec<String>,
+}
+
+impl MemberAttributes {
+    /// Whether the member has run: it publishes its client URLs at its first start.
+    #[must_use]
+    pub fn has_started(&self) -> bool {
+        !self.client_urls.is_empty()
+    }
+
+    /// Whether these mark a removed member. Empty attributes do, which every release can store.
+    #[must_use]
+    pub fn is_tombstone(&self) -> bool {
+        self.peer_urls.is_empty() && self.client_urls.is_empty()
+    }
+}
