@@ -65,7 +65,7 @@ fn protocols_do_not_mix() {
     let mut two = Cluster::prepare(2, &["--log-level=warn"]);
     two.members[0].start();
     two.members[1].start_with(&format!("--protocol={}", other.row.name));
-    let why = format!("protocol mismatch: \"{}\" met \"raft\"", other.row.name);
+    let why = format!("protocol mismatch: the peer runs \"{}\", this member runs \"raft\"", other.row.name);
     until("it is refused", || two.members[0].log().replace("\\", "").contains(&why));
 }
 

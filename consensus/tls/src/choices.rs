@@ -152,7 +152,7 @@ mod tests {
         for (from, to, suites, why) in [
             ("TLS1.1", "", "", "expected TLS1.2 or TLS1.3"),
             ("TLS1.3", "TLS1.2", "", "is above"),
-            ("", "", "AES", "there is no 'AES'"),
+            ("", "", "AES", "unknown suite 'AES'"),
             ("", "TLS1.2", "TLS_RSA_WITH_AES_128_CBC_SHA", "weak"),
             ("TLS1.3", "", "TLS_AES_128_GCM_SHA256", "cannot be chosen"),
         ] {

@@ -340,7 +340,7 @@ mod tests {
     #[test]
     fn a_log_that_cannot_be_is_refused() {
         for (log, expected) in [
-            (vec![metadata(1), put(3, 1)], "entry 3 comes where 2 should"),
+            (vec![metadata(1), put(3, 1)], "found entry 3 where 2 was expected"),
             (vec![metadata(1), put(2, 1), metadata(2)], "another member's log"),
             (vec![metadata(1), put(2, 1), state(5)], "the log ends with 2"),
             (vec![metadata(1), (7, Vec::new())], "unknown kind 7"),
