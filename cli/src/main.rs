@@ -3,11 +3,8 @@
 //! Without a subcommand it runs the demo. Started under the name `etcd` (a link to it), it takes etcd's
 //! command line as it is; under the names `etcdctl` and `etcdutl` it is those tools.
 
-mod bench;
 
-mod claims;
 mod play;
-mod progress;
 mod simulate;
 
 mod help;
@@ -57,14 +54,14 @@ enum Command {
     Contract(contract::Options),
     Keygen(keygen::Options),
     #[cfg(feature = "lab")]
-    Bench(bench::Options),
+    Bench(synod_load::Options),
     Proxy(proxy::Options),
     Recover(recover::Options),
     #[command(flatten)]
     Client(synod_ctl::Command),
     #[command(flatten)]
     #[cfg(feature = "lab")]
-    Claim(claims::Command),
+    Claim(synod_claims::Command),
     /// Print shell completions
     Completions {
         /// The shell
@@ -169,12 +166,12 @@ fn main() -> ExitCode {
         Command::Demo(options) => demo::run(&options),
         Command::Keygen(options) => keygen::run(&options),
         #[cfg(feature = "lab")]
-        Command::Bench(options) => bench::run(&cli.target, &options),
+        Command::Bench(options) => synod_load::run(&cli.target, &options),
         Command::Proxy(options) => proxy::run(&cli.target, &options),
         Command::Recover(options) => recover::run(&options),
         Command::Client(command) => synod_ctl::run(&cli.target, &command),
         #[cfg(feature = "lab")]
-        Command::Claim(command) => claims::run(&command),
+        Command::Claim(command) => synod_claims::run(&command),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut command(), "synod", &mut script);

@@ -177,7 +177,7 @@ fn tickets_are_sold_once() {
 fn bad_input_is_named() {
     for (arguments, why) in [
         (&["cap", "--members", "6"][..], "5, 7 or 9"),
-        (&["cap", "--protocol", "zab"], "there are raft"),
+        (&["cap", "--protocol", "zab"], "one of raft"),
         (&["cap", "--real", "--protocol", "zab"], "zab"),
         (&["flp", "--replicas", "2"], "3 to 15"),
         (&["nines", "--rate", "flood=3"], "crash, upgrade"),
@@ -185,7 +185,7 @@ fn bad_input_is_named() {
         (&["nines", "--history", "/nowhere/at/all"], "/nowhere/at/all"),
         (&["tickets", "--way", "luck"], "ask-the-other"),
         (&["tickets", "--seats", "0"], "1 to"),
-        (&["window", "--protocol", "luck"], "there are raft"),
+        (&["window", "--protocol", "luck"], "one of raft"),
         (&["agreement", "--seconds", "0"], "1 to 600"),
         (&["tickets", "--seed", "18446744073709551615"], "2^64"),
     ] {

@@ -9,7 +9,7 @@ use crate::{Axis, escape};
 pub(crate) const STYLE: &str = include_str!("chart.css");
 
 /// A generous estimate of a character's width, for margins.
-const CHAR_WIDTH: f64 = 6.6;
+const CHAR_WIDTH: f64 = 7.6;
 
 /// The color of a mark. Each has a light and a dark variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

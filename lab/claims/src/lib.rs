@@ -1,24 +1,25 @@
-//! What textbooks say of consensus, as experiments that can fail.
+//! Textbook claims about consensus, as experiments that can fail.
 //!
-//! Each claim is a module that runs the shipped protocols, replicas, store and checker, and gives back what it measured, with a word on
-//! whether the claim held. Nothing here prints: `synod cap` and its sisters do.
+//! Each experiment is a module that runs the shipped protocols, replicas, store and checker, and returns its
+//! measurements with a verdict. [`Command`] and [`run`] add the flags and the output.
 //!
-//! | module | the claim |
+//! | module | claim |
 //! |---|---|
-//! | [`cap`] | of consistency, availability and tolerance of partitions one gives way |
+//! | [`cap`] | during a partition, a store gives up consistency or availability |
 //! | [`flp`] | every deterministic protocol has a schedule in which it never decides |
-//! | [`nines`] | what a cluster makes of its members' nines, and what a year costs |
-//! | [`reads`] | replicas that agree perfectly still show the past to who reads where he likes; and for how long |
-//! | [`tickets`] | two cinemas sell no seat twice, if they agree in one of the right ways |
+//! | [`nines`] | a cluster's availability depends on its size and on its members' common failures |
+//! | [`reads`] | replicas that agree can still serve stale reads |
+//! | [`tickets`] | two cinemas sell no seat twice if each sale is a compare-and-swap |
 //!
-//! [`lab`] is what they share: a cluster in the simulator whose clients are led by hand. [`real`] is the same with real members.
-//!
-//! Floor 5: sees the harness, the simulator and everything below; the command line describes the protocols to it.
+//! They share [`lab`], a simulated cluster with scripted clients, and [`real`], the same with real members.
 
 pub mod cap;
+mod command;
 pub mod flp;
 pub mod lab;
 pub mod nines;
 pub mod reads;
 pub mod real;
 pub mod tickets;
+
+pub use command::{Command, run};

@@ -9,6 +9,7 @@
 //!
 //! | file | what |
 //! |---|---|
+//! | `command` | `synod bench`: flags and output, with the feature `command` |
 //! | `plan` | the parameters of a run: connections, streams, workload, rate, sizes |
 //! | `workload` | generates requests: keys, values, methods |
 //! | `wire` | an HTTP/2 connection with many streams, without a socket |
@@ -19,7 +20,7 @@
 //! | `watch` | watchers, and the latency of their events |
 //! | `pace` | a precise timer |
 //! | `measure` | histograms, and throughput by second |
-//! | `timeline` | results over time, for plots |
+//! | `timeline` | results over time, for charts |
 //! | `process` | CPU and memory of the server processes, from the kernel |
 //! | `disk_probe` | the longest sync of the disk during a load |
 //! | `cluster` | clusters of local processes, Synod or etcd |
@@ -29,9 +30,11 @@
 //! | `family` | the protocols compared with each other |
 //! | `stores` | other stores: ZooKeeper, NATS, Redis |
 //! | `history` | a run's history for `synod check` |
-//! | `report`, `html`, `units` | results as text, JSON and a page with plots |
+//! | `report`, `html`, `units` | results as text, JSON and a page with charts |
 
 pub mod cluster;
+#[cfg(feature = "command")]
+mod command;
 pub mod compare;
 mod connect;
 mod connection;
@@ -58,3 +61,6 @@ mod units;
 pub mod watch;
 mod wire;
 pub mod workload;
+
+#[cfg(feature = "command")]
+pub use command::{Options, run};

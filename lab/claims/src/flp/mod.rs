@@ -65,7 +65,7 @@ pub enum NotFound {
     #[error("after {0} deliveries no schedule was found that leaves both decisions possible")]
     Stuck(usize),
     /// No configuration came back.
-    #[error("no configuration came back in {0} deliveries")]
+    #[error("no configuration repeated within {0} deliveries")]
     Endless(usize),
 }
 

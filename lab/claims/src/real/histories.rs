@@ -8,8 +8,8 @@ use serde::Serialize;
 use synod_check::verdict::Level;
 use synod_core::{Rng, Time};
 use synod_harness::cluster::{Cluster, Program};
-use synod_sim::client::Record;
-use synod_sim::machine::Ask;
+use synod_simulate::store::Record;
+use synod_simulate::store::Ask;
 
 use super::{Part, Stage, play};
 use crate::lab::{self, Reading, is_answered};
@@ -176,7 +176,7 @@ pub(super) fn warm_up(program: &Program, cluster: &Cluster, parts: &[Part], seed
             return Ok(());
         }
     }
-    anyhow::bail!("the members do not serve within half a minute")
+    anyhow::bail!("the members were not ready within 30 seconds")
 }
 
 /// Keys that belong to no experiment.

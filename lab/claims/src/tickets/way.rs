@@ -53,12 +53,12 @@ impl Way {
     pub fn story(self) -> &'static str {
         match self {
             Way::AskTheOther => "ask the other cinema before each sale: two replicas, and both must agree",
-            Way::ThirdParty => "a third party keeps the tickets: each sale is a transaction that compares",
-            Way::Hours => "odd and even hours, and each sale compares",
-            Way::FencedLock => "a lock that ends by itself, and each sale compares",
-            Way::HoursAlone => "odd and even hours by clocks that drift, one seller each, and nothing else",
-            Way::LockAlone => "a lock that ends by itself, and nothing else",
-            Way::WeakRead => "look at the nearest replica, then write one less",
+            Way::ThirdParty => "a third party keeps the tickets: each sale is a compare-and-swap",
+            Way::Hours => "take turns by odd and even hours, with compare-and-swap",
+            Way::FencedLock => "a lock that expires, with compare-and-swap",
+            Way::HoursAlone => "take turns by drifting clocks, one seller each, without compare-and-swap",
+            Way::LockAlone => "a lock that expires, without compare-and-swap",
+            Way::WeakRead => "read the nearest replica, then write the decremented count",
         }
     }
 

@@ -1,73 +1,72 @@
-//! `synod agreement` and `synod window`: what readers see of replicas that agree perfectly, and how late.
+//! `synod agreement` and `synod window`: stale reads from replicas that agree, and their lag.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use synod_claims::lab::{Reading, RunOptionsError};
-use synod_claims::reads::{self, Row, STEPS_MS, Seen, Weather};
-use synod_claims::real;
-use synod_claims::real::histories::{self, Judged};
+use synod_chart::{Axis, Chart, Color, page, progress};
 use synod_harness::cluster::Program;
 use synod_harness::process::Supervisor;
-use synod_sim::family::Family;
-
-use super::beside;
-use super::flags::Common;
-use super::page::escape;
-use super::sheet::{Sheet, Table, time};
-use crate::progress;
-use crate::simulate::families::{
+use synod_sim::families::{
     BackupFamily, CausalFamily, MultiPaxosFamily, PaxosFamily, PbftFamily, PowFamily, RaftFamily,
 };
+use synod_sim::family::Family;
 
-/// Whose replicas are read
+use super::flags::Common;
+use super::programs;
+use super::sheet::{Sheet, Table, time};
+use crate::lab::{Reading, RunOptionsError};
+use crate::reads::{self, Row, STEPS_MS, Seen, Weather};
+use crate::real;
+use crate::real::histories::{self, Judged};
+
+/// The flags of `synod agreement`.
 #[derive(Args)]
-pub(crate) struct Agreement {
+pub struct Agreement {
     #[command(flatten)]
     pub(super) common: Common,
 
-    /// Which protocol
+    /// The protocol to run
     #[arg(long, default_value = "raft")]
     protocol: String,
 
-    /// For how long, in simulated seconds
+    /// Duration in simulated seconds
     #[arg(long, default_value_t = 12)]
     seconds: u64,
 
-    /// Three real members for each level, killed, paused and partitioned: each level must hold, and
-    /// the next stronger one must not
+    /// Run three real members per level under kills, pauses and partitions; each level must hold, and the next
+    /// stronger one must not
     #[arg(long)]
     real: bool,
 
-    /// With `--real`, how many operations each level gets
+    /// With `--real`, the number of operations per level
     #[arg(long, default_value_t = 100_000, value_name = "N")]
     operations: u64,
 }
 
-/// Whose replicas are read
+/// The flags of `synod window`.
 #[derive(Args)]
-pub(crate) struct Window {
+pub struct Window {
     #[command(flatten)]
     pub(super) common: Common,
 
-    /// Only this protocol
+    /// Run only this protocol
     #[arg(long)]
     protocol: Option<String>,
 
-    /// For how long each, in simulated seconds; with `--real` in seconds
+    /// Duration of each run in simulated seconds; with `--real`, in real seconds
     #[arg(long, default_value_t = 12)]
     seconds: u64,
 
-    /// Three real members on loopback
+    /// Run three real members on loopback
     #[arg(long)]
     real: bool,
 }
 
 type Flags = &'static [(&'static str, &'static str)];
 
-/// Whose replicas can be read.
+/// A protocol with its settings.
 struct Subject {
     name: &'static str,
     protocol: &'static str,
@@ -82,9 +81,9 @@ impl Subject {
         Subject { name, protocol: F::NAME, flags, readings, simulate }
     }
 
-    /// Real members of it.
+    /// The server that runs it.
     fn program(&self) -> anyhow::Result<Program> {
-        let mut program = beside::synod(self.protocol)?;
+        let mut program = programs::synod(self.protocol)?;
         self.name.clone_into(&mut program.name);
         program.flags.extend(self.flags.iter().map(|(flag, value)| format!("--{flag}={value}")));
         Ok(program)
@@ -107,11 +106,11 @@ fn named(name: &str) -> anyhow::Result<&'static Subject> {
     SUBJECTS
         .iter()
         .find(|subject| subject.name == name)
-        .ok_or_else(|| anyhow::anyhow!("--protocol {name}: there are {}", names()))
+        .ok_or_else(|| anyhow::anyhow!("--protocol {name}: expected one of {}", names()))
 }
 
 fn lasts(seconds: u64) -> anyhow::Result<Duration> {
-    anyhow::ensure!((1..=600).contains(&seconds), "--seconds {seconds}: 1 to 600 are possible");
+    anyhow::ensure!((1..=600).contains(&seconds), "--seconds {seconds}: expected 1 to 600");
     Ok(Duration::from_secs(seconds))
 }
 
@@ -133,8 +132,10 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
     let (name, seed, lasts) = (subject.name, options.common.seed, lasts(options.seconds)?);
     let seen = (subject.simulate)(name, seed, Weather::Rough, lasts, subject.flags)?;
     require_writes(&seen)?;
-    let mut table =
-        Table::new("", &["asked for", "in fact", "reads", "stale", "backward", "worst lag", "the checker"]);
+    let mut table = Table::new(
+        "",
+        &["requested level", "observed level", "reads", "stale", "backward", "worst lag", "violation"],
+    );
     for row in &seen.rows {
         table.row([
             row.reading.name().to_owned(),
@@ -160,9 +161,10 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
         (_, _, Some(row)) => {
             Err(format!("the checker found linearizable reads to be {}", row.consistency.in_fact))
         }
-        (_, None, _) => Err("no reader saw the past".to_owned()),
+        (_, None, _) => Err("no read was stale".to_owned()),
         (true, Some(_), None) => Ok(format!(
-            "all replicas hold the same data after {} acknowledged writes, but {} of {} reads at levels below linearizable were stale.",
+            "all replicas hold the same data after {} acknowledged writes, but {} of {} reads at levels below \
+             linearizable were stale.",
             seen.writes,
             seen.rows.iter().map(|row| row.staleness.stale).sum::<usize>(),
             seen.rows
@@ -174,12 +176,15 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
     };
     Ok(Sheet {
         title: "Consistency is not consensus".to_owned(),
-        claim: "Replicas that agree on every write still show the past to clients who read wherever they like. What clients see depends on how they read, not on the protocol alone.".to_owned(),
+        claim: "Replicas that agree on every write can still return stale data to clients that read from any \
+         replica. What clients see depends on how they read, not on the protocol alone.".to_owned(),
         verdict,
         tables: vec![table],
         notes: vec![
-            "One run, with a group of readers for each level; four times a random replica is cut off for a twelfth of the run. Stale: a newer value had been acknowledged before the \
-             read was asked. Backward: the same reader had seen a newer one. With one log, sequential and causal reads wait for the same: what the session has seen."
+            "One run, with a group of readers for each level; four times a random replica is isolated for a twelfth \
+             of the run. Stale: a newer value had been acknowledged before the read started. Backward: the same \
+             reader had seen a newer one. With one log, sequential and causal reads both wait for the last revision \
+             that the session has seen."
                 .to_owned(),
         ],
         picture: bars(&seen),
@@ -192,7 +197,7 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
 fn levels(common: &Common, operations: u64) -> anyhow::Result<Sheet> {
     anyhow::ensure!(
         (100..=10_000_000).contains(&operations),
-        "--operations {operations}: 100 to 10000000 are possible"
+        "--operations {operations}: expected 100 to 10000000"
     );
     let plan = [
         ("raft", Reading::Linearizable),
@@ -204,16 +209,16 @@ fn levels(common: &Common, operations: u64) -> anyhow::Result<Sheet> {
     let mut all: Vec<Judged> = Vec::new();
     for (done, (protocol, reading)) in plan.into_iter().enumerate() {
         progress::step(done, plan.len(), &format!("{protocol}, {} reads", reading.name()));
-        all.push(histories::run(&beside::synod(protocol)?, reading, operations, common.seed)?);
+        all.push(histories::run(&programs::synod(protocol)?, reading, operations, common.seed)?);
     }
     progress::step(plan.len(), plan.len(), "levels");
     let mut table = Table::new(
         "",
         &[
             "protocol",
-            "asked for",
+            "requested level",
             "operations, answered",
-            "kills, pauses, cuts",
+            "kills, pauses, partitions",
             "holds",
             "next stronger",
             "stale",
@@ -259,11 +264,21 @@ fn levels(common: &Common, operations: u64) -> anyhow::Result<Sheet> {
         })
         .collect();
     Ok(Sheet {
-        title: "Levels of real members".to_owned(),
-        claim: "Each level of reads holds under kills, pauses and partitions, and gives no more than it says: the next stronger one is violated.".to_owned(),
-        verdict: if wrong.is_empty() { Ok("all four levels are just what they promise to be.".to_owned()) } else { Err(wrong.join("; ")) },
+        title: "Consistency levels of real members".to_owned(),
+        claim:
+            "Each read level holds under kills, pauses and partitions, and the next stronger level does not."
+                .to_owned(),
+        verdict: if wrong.is_empty() {
+            Ok("all four levels hold, and none is stronger than specified.".to_owned())
+        } else {
+            Err(wrong.join("; "))
+        },
         tables: vec![table],
-        notes: vec!["Three members, six writers with a key each, ten readers who ask any member. A fault every second or so. A read lags as long as the first write that it missed had been acknowledged.".to_owned()],
+        notes: vec![
+            "Three members, six writers with a key each, ten readers that use any member, and about one \
+         fault per second. A read's lag is the time since the first write that it missed was acknowledged."
+                .to_owned(),
+        ],
         picture: lags(&all),
         command: format!("synod agreement --real --operations {operations} --seed {}", common.seed),
         data: json!(all),
@@ -271,12 +286,8 @@ fn levels(common: &Common, operations: u64) -> anyhow::Result<Sheet> {
 }
 
 fn lags(all: &[Judged]) -> String {
-    let mut out = String::from(
-        "<figure class=\"panel\"><svg viewBox=\"0 0 300 170\" role=\"img\" aria-label=\"share of reads by how far they lag behind, by level\">",
-    );
-    out.push_str(&panel(all.iter().map(|judged| (judged.reading, &judged.staleness.shares[..]))));
-    out.push_str("</svg><figcaption>Share of reads that lag at least so long behind what was acknowledged, on real members.<span class=\"k kg\"></span>linearizable<span class=\"k kt\"></span>sequential<span class=\"k ks\"></span>causal<span class=\"k kb\"></span>eventual</figcaption></figure>");
-    out
+    let chart = lag_chart(all.iter().map(|judged| (judged.reading, &judged.staleness.shares[..])));
+    lag_figure([page::card("Real members", "", &chart)])
 }
 
 pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
@@ -302,7 +313,7 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
     progress::step(chosen.len(), chosen.len(), "protocols");
     all.iter().try_for_each(require_writes)?;
     let mut table = Table::new(
-        "How far behind reads are",
+        "Lag of reads",
         &["protocol", "network", "reads", "stale", "median", "90 %", "99 %", "worst", "last write converged"],
     );
     for seen in &all {
@@ -318,7 +329,7 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
                 most,
                 nearly,
                 worst,
-                seen.end.settled_ms.map_or("not in time".to_owned(), time),
+                seen.end.settled_ms.map_or("timed out".to_owned(), time),
             ]);
         }
     }
@@ -327,7 +338,7 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
     let endless = all.iter().find(|seen| seen.end.settled_ms.is_none());
     let verdict = match (late, endless) {
         (1.., _) => Err(format!("{late} linearizable reads were stale")),
-        (_, Some(seen)) => Err(format!("{}: replicas did not come to show the same", seen.protocol)),
+        (_, Some(seen)) => Err(format!("{}: the replicas did not converge", seen.protocol)),
         (0, None) => {
             let lags = all.iter().flat_map(|seen| &seen.rows).map(|row| row.staleness.behind_ms[3]);
             let settled = all.iter().filter_map(|seen| seen.end.settled_ms);
@@ -348,13 +359,16 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
     }
     Ok(Sheet {
         title: "The window of eventual consistency".to_owned(),
-        claim: "Eventual consistency promises that all replicas converge, but not when. The window of a write is the time from its acknowledgement until every read sees it.".to_owned(),
+        claim: "Eventual consistency promises that all replicas converge, but not when. The window of a write is \
+         the time from its acknowledgement until every read sees it.".to_owned(),
         verdict,
         tables: vec![table],
         notes: vec![
-            "A read is behind by the time since the first write that it missed was acknowledged, so the longest window is at least the worst of these times. \
-             The last column is about the last write only: from its acknowledgement until all replicas held the same data, with every link repaired. \
-             Rough: four times a random replica is cut off for a twelfth of the run."
+            "A read's lag is the time since the first write that it missed was acknowledged, so the longest window \
+             is at least the worst of these times. \
+             The last column is about the last write only: from its acknowledgement until all replicas held the \
+              same data, with every link repaired. \
+             Faulty network: four times a random replica is isolated for a twelfth of the run."
                 .to_owned(),
             if options.real { "Three real members on loopback, whose peer connections pass through proxies." } else { "Simulated members." }.to_owned(),
         ],
@@ -365,7 +379,7 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
 }
 
 fn weather(seen: &Seen) -> &'static str {
-    if seen.weather == Weather::Quiet { "quiet" } else { "rough" }
+    if seen.weather == Weather::Quiet { "healthy" } else { "faulty" }
 }
 
 fn percent(row: &Row) -> String {
@@ -377,79 +391,49 @@ fn percent(row: &Row) -> String {
     }
 }
 
-/// For each level how many reads were fresh, stale and backward.
+/// A bar for each level: its fresh and its stale reads.
 fn bars(seen: &Seen) -> String {
-    let mut out = String::from("<figure><div class=\"cards\">");
-    for row in &seen.rows {
-        let all = row.staleness.reads.max(1) as f64;
-        let stale = row.staleness.stale as f64 / all * 296.0;
-        let _ = write!(
-            out,
-            "<div class=\"card\"><h2>{} reads</h2><p>in fact: {}</p><svg viewBox=\"0 0 300 48\" role=\"img\" aria-label=\"{} of {} reads were stale, {} went backward\">\
-             <rect class=\"good\" x=\"2\" y=\"4\" width=\"{:.1}\" height=\"20\"/><rect class=\"bad\" x=\"{:.1}\" y=\"4\" width=\"{stale:.1}\" height=\"20\"/>\
-             <text x=\"2\" y=\"42\" class=\"word\">{} stale, {} backward</text></svg></div>",
-            row.reading.name(),
-            escape(&row.consistency.in_fact),
-            row.staleness.stale,
-            row.staleness.reads,
-            row.staleness.backward,
-            296.0 - stale,
-            298.0 - stale,
-            row.staleness.stale,
-            row.staleness.backward
-        );
-    }
-    out.push_str("</div><figcaption><span class=\"k kg\"></span>reads that showed the newest acknowledged value<span class=\"k kb\"></span>reads that showed the past; one run for all levels</figcaption></figure>");
-    out
+    let cards = seen.rows.iter().map(|row| {
+        let (all, stale) = (row.staleness.reads, row.staleness.stale);
+        let counts = format!("{stale} of {all} stale, {} backward", row.staleness.backward);
+        let x = Axis::linear(0.0..all as f64).title(&counts);
+        let mut chart = Chart::new(&counts, (300.0, 50.0), x, Axis::linear(0.0..1.0));
+        chart.bar(Color::Teal, 0.0..(all - stale) as f64, 0.0..1.0);
+        chart.bar(Color::Red, (all - stale) as f64..all as f64, 0.0..1.0);
+        let observed = format!("observed: {}", row.consistency.in_fact);
+        page::card(&format!("{} reads", row.reading.name()), &observed, &chart)
+    });
+    let legend = [(Color::Teal, "fresh reads"), (Color::Red, "stale reads")];
+    page::figure(&page::grid(272, cards), "All levels are from the same run.", &legend)
 }
 
-/// For each protocol and network a panel: the share of reads that lag at least so long behind.
-pub(super) fn curves(all: &[Seen]) -> String {
-    let mut out = String::from("<figure><div class=\"cards\">");
-    for seen in all {
-        let _ = write!(
-            out,
-            "<div class=\"card\"><h2>{}, {}</h2><svg viewBox=\"0 0 300 170\" role=\"img\" aria-label=\"share of reads by how far they lag behind\">",
-            escape(&seen.protocol),
-            weather(seen)
-        );
-        out.push_str(&panel(seen.rows.iter().map(|row| (row.reading, &row.staleness.shares[..]))));
-        out.push_str("</svg></div>");
-    }
-    out.push_str("</div><figcaption>Share of reads that lag at least so long behind what was acknowledged.<span class=\"k kg\"></span>linearizable<span class=\"k kt\"></span>sequential<span class=\"k ks\"></span>causal<span class=\"k kb\"></span>eventual</figcaption></figure>");
-    out
+/// A card for each protocol and network.
+fn curves(all: &[Seen]) -> String {
+    lag_figure(all.iter().map(|seen| {
+        let chart = lag_chart(seen.rows.iter().map(|row| (row.reading, &row.staleness.shares[..])));
+        page::card(&seen.protocol, &format!("network: {}", weather(seen)), &chart)
+    }))
 }
 
-fn panel<'a>(lines: impl Iterator<Item = (Reading, &'a [f64])>) -> String {
-    let (left, width, top, height) = (34.0, 258.0, 8.0, 130.0);
-    let x = |place: usize| left + width * place as f64 / (STEPS_MS.len() - 1) as f64;
-    let y = |share: f64| top + height * (1.0 - share);
-    let mut out = String::new();
-    for percent in [0, 50, 100] {
-        let at = y(f64::from(percent) / 100.0);
-        let _ = write!(
-            out,
-            "<path class=\"grid\" d=\"M{left} {at:.1}H{:.1}\"/><text x=\"0\" y=\"{:.1}\">{percent} %</text>",
-            left + width,
-            at + 4.0
-        );
-    }
-    for (place, step) in STEPS_MS.iter().enumerate().filter(|(place, _)| place % 3 == 0) {
-        let _ = write!(
-            out,
-            "<text x=\"{:.1}\" y=\"158\" text-anchor=\"middle\">{}</text>",
-            x(place),
-            time(*step).replace(".0 ", " ")
-        );
-    }
+/// The color of each [`Reading`], in the order of its variants.
+const LEVELS: [(Color, &str); 4] = [
+    (Color::Teal, "linearizable"),
+    (Color::Amber, "sequential"),
+    (Color::Blue, "causal"),
+    (Color::Red, "eventual"),
+];
+
+fn lag_figure(cards: impl IntoIterator<Item = String>) -> String {
+    page::figure(&page::grid(320, cards), "Share of reads that lag by at least this long.", &LEVELS)
+}
+
+fn lag_chart<'a>(lines: impl Iterator<Item = (Reading, &'a [f64])>) -> Chart {
+    let ticks = [(0.1, "0.1 ms"), (1.0, "1 ms"), (10.0, "10 ms"), (100.0, "100 ms"), (1000.0, "1 s")];
+    let x = Axis::log(STEPS_MS[0]..STEPS_MS[STEPS_MS.len() - 1]).ticks(ticks);
+    let y = Axis::linear(0.0..1.0).ticks([(0.0, "0 %"), (0.5, "50 %"), (1.0, "100 %")]);
+    let mut chart = Chart::new("share of reads by lag, for each level", (340.0, 180.0), x, y);
     for (reading, shares) in lines {
-        let class = ["s0", "s1", "s3", "s2"][reading as usize];
-        let points: Vec<String> = shares
-            .iter()
-            .enumerate()
-            .map(|(place, share)| format!("{:.1},{:.1}", x(place), y(*share)))
-            .collect();
-        let _ = write!(out, "<polyline class=\"line {class}\" points=\"{}\"/>", points.join(" "));
+        chart.line(LEVELS[reading as usize].0, STEPS_MS.into_iter().zip(shares.iter().copied()));
     }
-    out
+    chart
 }

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use synod_load::cluster::Contender;
-use synod_load::compare::{Options as Plan, compare, names};
 use tokio::signal::unix::{SignalKind, signal};
+
+use crate::cluster::Contender;
+use crate::compare::{Options as Plan, compare, names};
 
 #[derive(Args)]
 pub(super) struct Options {

@@ -1,4 +1,4 @@
-//! What claims run with real members: this program, or a real etcd.
+//! The servers for experiments with real members: this program, or etcd.
 
 use std::path::Path;
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use serde_json::Value;
-use synod_load::html::{self, Chapter};
-
 use synod_ctl::target::{Target, address};
+
+use crate::html::{self, Chapter};
 
 /// The options of all kinds of load.
 #[derive(Args)]

@@ -1,47 +1,46 @@
-//! `synod cap`: every protocol at every level of reads through a partition, and what gives way.
+//! `synod cap`: the availability and consistency of each protocol and read level during a partition.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
-use synod_claims::cap::{self, Networks, Row, SLICES, Side, Trial, Weakened};
-use synod_claims::lab::{Family, Reading};
+use synod_chart::{Axis, Chart, Color, page, progress};
 use synod_harness::process::Supervisor;
-
-use super::beside;
-use super::flags::Common;
-use super::page::escape;
-use super::sheet::{Sheet, Table, time};
-use crate::progress;
-use crate::simulate::families::{
+use synod_sim::families::{
     BackupFamily, CausalFamily, MultiPaxosFamily, PaxosFamily, PbftFamily, PowFamily, RaftFamily,
 };
 
-/// What to run
+use super::flags::Common;
+use super::programs;
+use super::sheet::{Sheet, Table, time};
+use crate::cap::{self, Networks, Row, SLICES, Side, Trial, Weakened};
+use crate::lab::{Family, Reading};
+
+/// The flags of `synod cap`.
 #[derive(Args)]
-pub(crate) struct Options {
+pub struct Options {
     #[command(flatten)]
     pub(super) common: Common,
 
-    /// Only this protocol
+    /// Run only this protocol
     #[arg(long)]
     protocol: Option<String>,
 
-    /// How many members: 5, 7 or 9
+    /// Number of members: 5, 7 or 9
     #[arg(long, default_value_t = 7)]
     members: u64,
 
-    /// Five real members on loopback; takes about 25 seconds a row
+    /// Run five real members on loopback; takes about 25 seconds per row
     #[arg(long)]
     real: bool,
 
-    /// With `--real`, the executable of an etcd to put beside them
+    /// With `--real`, also measure this etcd executable
     #[arg(long, value_name = "PROGRAM", requires = "real")]
     etcd: Option<PathBuf>,
 }
 
-type Runs = fn(&Trial<'_>) -> Result<Row, synod_claims::lab::RunOptionsError>;
+type Runs = fn(&Trial<'_>) -> Result<Row, crate::lab::RunOptionsError>;
 
 /// A protocol that takes part: its name, its options, how it is run, and the levels that it gives.
 struct Contestant {
@@ -74,7 +73,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
     }
     anyhow::ensure!(
         [5, 7, 9].contains(&options.members),
-        "--members {}: 5, 7 or 9 are possible",
+        "--members {}: expected 5, 7 or 9",
         options.members
     );
     let all = contestants();
@@ -84,7 +83,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
     let names = || all.iter().map(|it| it.name).collect::<Vec<_>>().join(", ");
     anyhow::ensure!(
         !chosen.is_empty() && options.protocol.as_deref() != Some(""),
-        "--protocol {}: there are {}",
+        "--protocol {}: expected one of {}",
         options.protocol.as_deref().unwrap_or_default(),
         names()
     );
@@ -105,7 +104,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
         rows.push((it.run)(&trial)?);
     }
     progress::step(plan.len(), plan.len(), "rows");
-    Ok(tell(options, &rows))
+    Ok(sheet(options, &rows))
 }
 
 /// Protocols whose members need no keys.
@@ -113,9 +112,9 @@ const REAL: [&str; 6] = ["raft", "multipaxos", "paxos", "primary-backup", "causa
 
 /// Rows of real members, as many as run in a minute or two.
 fn real(options: &Options) -> anyhow::Result<Sheet> {
-    use synod_claims::real::partition;
+    use crate::real::partition;
     if let Some(name) = options.protocol.as_deref().filter(|name| !REAL.contains(name)) {
-        anyhow::bail!("--protocol {name}: of real members there are {}", REAL.join(", "));
+        anyhow::bail!("--protocol {name}: with --real, expected one of {}", REAL.join(", "));
     }
     let mut plan = Vec::new();
     let protocols: Vec<&str> = match &options.protocol {
@@ -128,10 +127,10 @@ fn real(options: &Options) -> anyhow::Result<Sheet> {
             "pow" => &[Reading::Eventual],
             _ => &[Reading::Linearizable, Reading::Eventual],
         };
-        plan.extend(readings.iter().map(|reading| (beside::synod(name), *reading)));
+        plan.extend(readings.iter().map(|reading| (programs::synod(name), *reading)));
     }
     if let Some(path) = &options.etcd {
-        let etcd = beside::etcd(path)?;
+        let etcd = programs::etcd(path)?;
         plan.extend([Reading::Linearizable, Reading::Eventual].map(|reading| (Ok(etcd.clone()), reading)));
     }
     let mut rows = Vec::new();
@@ -142,15 +141,15 @@ fn real(options: &Options) -> anyhow::Result<Sheet> {
         rows.push(partition::run(program, *reading, options.common.seed)?);
     }
     progress::step(plan.len(), plan.len(), "rows");
-    Ok(tell(options, &rows))
+    Ok(sheet(options, &rows))
 }
 
-fn tell(options: &Options, rows: &[Row]) -> Sheet {
+fn sheet(options: &Options, rows: &[Row]) -> Sheet {
     let broken: Vec<String> = rows.iter().filter(|row| !row.holds()).map(complaint).collect();
     let count = |what: Weakened| rows.iter().filter(|row| row.weakened == what).count();
     let both = rows.iter().filter(|row| row.gives_up_both()).count();
     let found = format!(
-        "of {} rows, {} give up availability, {} consistency and {both} both; none keeps both while the network is apart.",
+        "of {} rows, {} give up availability, {} consistency and {both} both; none keeps both during the partition.",
         rows.len(),
         count(Weakened::Availability) - both,
         count(Weakened::Consistency)
@@ -164,9 +163,9 @@ fn tell(options: &Options, rows: &[Row]) -> Sheet {
             "minority",
             "alone",
             "median read",
-            "all back after",
-            "in fact",
-            "lost",
+            "recovery time",
+            "observed level",
+            "lost writes",
             "gives up",
         ],
     );
@@ -183,7 +182,7 @@ fn tell(options: &Options, rows: &[Row]) -> Sheet {
             share(1),
             share(2),
             if median.is_nan() { "-".to_owned() } else { time(median) },
-            row.healed_ms.map_or("not in time".to_owned(), time),
+            row.healed_ms.map_or("timed out".to_owned(), time),
             row.consistency.in_fact.clone(),
             format!("{} of {}", row.receipts.lost, row.receipts.acknowledged),
             gives_up(row).to_owned(),
@@ -192,9 +191,10 @@ fn tell(options: &Options, rows: &[Row]) -> Sheet {
     let members = if options.real { 5 } else { options.members };
     let kind = if options.real { "real" } else { "simulated" };
     let lost = if options.real {
-        "writes acknowledged before the healing that are newer than their key's final value; later writes of the key hide a loss"
+        "writes acknowledged before the healing that are newer than their key's final value; later writes of the \
+         key hide a loss"
     } else {
-        "acknowledged writes, each of its own key, that no member has in the end"
+        "acknowledged writes, each of its own key, that no member has at the end"
     };
     let sizes = [members / 2 + 1, members - members / 2 - 2, 1];
     let mut command = "synod cap".to_owned();
@@ -207,20 +207,25 @@ fn tell(options: &Options, rows: &[Row]) -> Sheet {
         let _ = write!(command, " --members {members}");
     }
     if let Some(etcd) = &options.etcd {
-        // Where it lies is this machine's business.
+        // The path is specific to this machine.
         let name = etcd.file_name().unwrap_or(etcd.as_os_str());
         let _ = write!(command, " --etcd {}", name.display());
     }
     let _ = write!(command, " --seed {}", options.common.seed);
     Sheet {
         title: "CAP, measured".to_owned(),
-        claim: "Where the network may fall apart, a store is not both linearizable and answered by every member that is up: one of the two gives way, or the partition must not happen.".to_owned(),
+        claim:
+            "During a network partition, a store cannot be both linearizable and available on every running \
+         member. It must give up one of the two."
+                .to_owned(),
         verdict: if broken.is_empty() { Ok(found) } else { Err(broken.join("; ")) },
         tables: vec![table],
         notes: vec![format!(
-            "{members} {kind} members fall into {}, {} (with the leader) and {}, then heal. Cells: the share of reads and of writes that were answered while apart. \
-             The median is that of the fastest side. \"In fact\" is the checker's verdict on the whole run, including final local reads once the healed cluster is quiet. \
-             \"Lost\" are {lost}. PBFT needs more than two thirds.",
+            "{members} {kind} members are partitioned into groups of {}, {} (with the leader) and {}; then the \
+             network heals. Cells show the share of reads and writes answered during the partition. \
+             The median is that of the fastest side. The observed level is the checker's verdict on the whole run, \
+              including final local reads once the healed cluster is quiet. \
+             Lost writes are {lost}. PBFT needs more than two thirds of the members.",
             sizes[0], sizes[1], sizes[2]
         )],
         picture: picture(rows),
@@ -230,10 +235,8 @@ fn tell(options: &Options, rows: &[Row]) -> Sheet {
 }
 
 fn complaint(row: &Row) -> String {
-    let what = row
-        .violation
-        .as_deref()
-        .unwrap_or("every client was answered, and the checker finds no stale answer");
+    let what =
+        row.violation.as_deref().unwrap_or("every request was answered, and the checker found no stale read");
     format!("{} with {} reads: {what}", row.protocol, row.reading.name())
 }
 
@@ -255,57 +258,38 @@ fn percent(share: f64) -> String {
     }
 }
 
-/// For each row a card: three lanes over time, filled as far as clients were answered.
+/// A card for each row: the share of answered requests over time, on each side of the partition.
 fn picture(rows: &[Row]) -> String {
-    let mut out = String::from("<figure><div class=\"cards\">");
-    for row in rows {
+    let card = |row: &Row| {
         let [cut, heal, end] = row.times_ms;
-        let _ = write!(
-            out,
-            "<div class=\"card\"><h2>{}</h2><p>{} reads; gives up {}</p><svg viewBox=\"0 0 300 92\" role=\"img\" aria-label=\"{}\">",
-            escape(&row.protocol),
-            row.reading.name(),
-            gives_up(row),
-            escape(&spoken(row))
-        );
-        let (left, width) = (58.0, 240.0);
+        let x = Axis::linear(0.0..end).ticks([(cut, "partition"), (heal, "healed")]);
+        let y = Axis::rows(row.sides.iter().map(|side| side.side.name()));
+        let mut chart = Chart::new(&description(row), (300.0, 104.0), x, y);
+        let step = end / SLICES as f64;
         for (lane, side) in row.sides.iter().enumerate() {
-            let top = 4.0 + 24.0 * lane as f64;
-            let _ = write!(
-                out,
-                "<text x=\"0\" y=\"{:.0}\" class=\"word\">{}</text>",
-                top + 14.0,
-                side.side.name()
-            );
-            for (place, (asked, answered)) in
-                side.slices.iter().enumerate().filter(|(_, (asked, _))| *asked > 0)
-            {
-                let good = 20.0 * f64::from(*answered) / f64::from(*asked);
-                let (x, step) = (left + width * place as f64 / SLICES as f64, width / SLICES as f64);
-                for (class, y, height) in [("bad", top, 20.0 - good), ("good", top + 20.0 - good, good)] {
-                    if height > 0.0 {
-                        let _ = write!(
-                            out,
-                            "<rect class=\"{class}\" x=\"{x:.1}\" y=\"{y:.1}\" width=\"{step:.1}\" height=\"{height:.1}\"/>"
-                        );
-                    }
-                }
-            }
+            let (top, bottom) = (lane as f64 + 0.1, lane as f64 + 0.9);
+            let slices = side.slices.iter().enumerate().filter(|(_, (asked, _))| *asked > 0);
+            let slices = slices.map(|(at, (asked, answered))| {
+                let failed = 1.0 - f64::from(*answered) / f64::from(*asked);
+                (at as f64 * step..(at + 1) as f64 * step, top * (1.0 - failed) + bottom * failed)
+            });
+            chart.bars(Color::Teal, 1.0, slices.clone().map(|(time, border)| (time, border..bottom)));
+            chart.bars(Color::Red, 1.0, slices.map(|(time, border)| (time, top..border)));
         }
-        for (at, word) in [(cut, "apart"), (heal, "healed")] {
-            let x = left + width * at / end;
-            let _ = write!(
-                out,
-                "<path class=\"edge\" d=\"M{x:.1} 0V76\"/><text x=\"{x:.1}\" y=\"87\">{word}</text>"
-            );
+        for at in [cut, heal] {
+            chart.dashed([(at, 0.0), (at, row.sides.len() as f64)]);
         }
-        out.push_str("</svg></div>");
-    }
-    out.push_str("</div><figcaption><span class=\"k kg\"></span>answered<span class=\"k kb\"></span>not answered, by when it was asked</figcaption></figure>");
-    out
+        page::card(
+            &row.protocol,
+            &format!("{} reads; gives up {}", row.reading.name(), gives_up(row)),
+            &chart,
+        )
+    };
+    let legend = [(Color::Teal, "answered"), (Color::Red, "not answered")];
+    page::figure(&page::grid(272, rows.iter().map(card)), "Requests by start time.", &legend)
 }
 
-fn spoken(row: &Row) -> String {
+fn description(row: &Row) -> String {
     let side = |side: &cap::OnSide| {
         format!(
             "{}: {} of reads and {} of writes answered",

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use synod_load::cluster::Contender;
-use synod_load::stores::{Load, Store};
 
 use super::compare::machine;
+use crate::cluster::Contender;
+use crate::stores::{Load, Store};
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -85,8 +85,10 @@ fn table(stores: &[Store], names: &[String], measured: &[Vec<[Load; 2]>], option
         options.clients, options.value_bytes, options.seconds, options.rounds
     );
     for (at, what) in ["puts", "gets"].into_iter().enumerate() {
-        let _ =
-            writeln!(out, "| {what} | per second | range | CPU us per request | p50 ms | p99 ms | longest ms |");
+        let _ = writeln!(
+            out,
+            "| {what} | per second | range | CPU us per request | p50 ms | p99 ms | longest ms |"
+        );
         out.push_str("|---|---:|---:|---:|---:|---:|---:|\n");
         for (name, rounds) in names.iter().zip(measured) {
             let loads: Vec<&Load> = rounds.iter().map(|round| &round[at]).collect();

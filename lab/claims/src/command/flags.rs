@@ -4,22 +4,22 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-/// The seed, and where the results go.
+/// The random seed and the output files.
 #[derive(Args)]
 pub(super) struct Common {
-    /// The seed: the same one gives the same figures
+    /// Random seed; a simulation with the same seed gives the same results
     #[arg(long, default_value_t = 1)]
     pub(super) seed: u64,
 
-    /// Write what was measured as JSON
+    /// Print the results as JSON
     #[arg(long)]
     pub(super) json: bool,
 
-    /// Write a page with the picture to this file
+    /// Write an HTML page with charts to this file
     #[arg(long, value_name = "FILE")]
     pub(super) html: Option<PathBuf>,
 
-    /// Write the table as Markdown to this file
+    /// Write the results as Markdown to this file
     #[arg(long, value_name = "FILE")]
     pub(super) into: Option<PathBuf>,
 }

@@ -5,12 +5,12 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Args;
-use synod_load::report::WatchReport;
-use synod_load::watch::{self, Puts, WatchPlan};
+use synod_ctl::target::Target;
 
 use super::flags::{Common, addresses};
 use super::monitor::Monitor;
-use synod_ctl::target::Target;
+use crate::report::WatchReport;
+use crate::watch::{self, Puts, WatchPlan};
 
 #[derive(Args)]
 pub(super) struct Options {

@@ -9,14 +9,14 @@ use clap::{Args, ValueEnum};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_client::Client;
-use synod_load::drive;
-use synod_load::plan::{Choice, End, Kind, Pace, Plan};
-use synod_load::report::Report;
-use synod_load::workload::key_name;
+use synod_ctl::target::Target;
 
 use super::flags::{Common, addresses, seconds};
 use super::monitor::Monitor;
-use synod_ctl::target::Target;
+use crate::drive;
+use crate::plan::{Choice, End, Kind, Pace, Plan};
+use crate::report::Report;
+use crate::workload::key_name;
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Word {
@@ -174,7 +174,10 @@ async fn prepare(plan: &Plan, fill: bool, patience: Duration) -> Result<()> {
     };
     let asking = client.call::<pb::RangeResponse>(Method::Range, &count);
     let Ok(answer) = tokio::time::timeout(patience, asking).await else {
-        bail!("no response from {} within {patience:?}; raise --command-timeout to wait longer", plan.endpoints[0]);
+        bail!(
+            "no response from {} within {patience:?}; raise --command-timeout to wait longer",
+            plan.endpoints[0]
+        );
     };
     let found = answer?.count;
     if found < plan.keys as i64 {

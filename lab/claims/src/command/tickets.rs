@@ -1,45 +1,45 @@
-//! `synod tickets`: two cinemas sell the same seats, in ways that agree and in ways that only look like it.
+//! `synod tickets`: two cinemas sell the same seats, in correct and incorrect ways.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use synod_claims::tickets::{self, ResaleCause, SEATS_MAX, Show, Sold, Way, Weather};
+use synod_chart::{Axis, Chart, Color, page, progress};
+use synod_sim::families::{PaxosFamily, RaftFamily};
 
 use super::flags::Common;
-use super::page::escape;
 use super::sheet::{Sheet, Table};
-use crate::progress;
-use crate::simulate::families::{PaxosFamily, RaftFamily};
+use crate::tickets::{self, ResaleCause, SEATS_MAX, Show, Sold, Way, Weather};
 
-/// What to sell, and how
+/// The flags of `synod tickets`.
 #[derive(Args)]
-pub(crate) struct Options {
+pub struct Options {
     #[command(flatten)]
     pub(super) common: Common,
 
-    /// Only this way
+    /// Run only this way of selling
     #[arg(long)]
     way: Option<String>,
 
-    /// How many seats the large house has
+    /// Number of seats in the large show
     #[arg(long, default_value_t = 10_000)]
     seats: u64,
 
-    /// How many sellers each cinema has in the large house
+    /// Number of sellers per cinema in the large show
     #[arg(long, default_value_t = 3)]
     sellers: usize,
 
-    /// How many small houses, each with a seed and faults of its own; wrong ways stop at the first seat that is sold twice, and have a thousand
+    /// Number of small shows, each with its own seed and faults; incorrect ways run up to 1000 and stop at the first
+    /// seat sold twice
     #[arg(long, default_value_t = 150)]
     seeds: u64,
 }
 
-/// Seeds within which a wrong way must show that it is one.
+/// An incorrect way must sell a seat twice within this many seeds.
 const WRONG_SEEDS: u64 = 1_000;
 
-/// A way, its large house, and its small ones.
+/// The results of one way: its large show and its small ones.
 struct Tried {
     way: Way,
     large: Option<Sold>,
@@ -72,15 +72,15 @@ fn sell(show: &Show) -> anyhow::Result<Sold> {
 
 pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
     let (seats, seed) = (options.seats, options.common.seed);
-    anyhow::ensure!((1..=SEATS_MAX).contains(&seats), "--seats {seats}: 1 to {SEATS_MAX} are possible");
+    anyhow::ensure!((1..=SEATS_MAX).contains(&seats), "--seats {seats}: expected 1 to {SEATS_MAX}");
     anyhow::ensure!(
         (1..=1000).contains(&options.sellers),
-        "--sellers {}: 1 to 1000 are possible",
+        "--sellers {}: expected 1 to 1000",
         options.sellers
     );
     anyhow::ensure!(
         seed.checked_add(options.seeds.max(WRONG_SEEDS)).is_some(),
-        "--seed and --seeds together are beyond 2^64"
+        "--seed and --seeds add up to more than 2^64; lower --seed"
     );
     let ways: Vec<Way> = Way::ALL
         .into_iter()
@@ -88,7 +88,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
         .collect();
     anyhow::ensure!(
         !ways.is_empty(),
-        "--way {}: there are {}",
+        "--way {}: expected one of {}",
         options.way.as_deref().unwrap_or_default(),
         names()
     );
@@ -96,7 +96,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
     for way in ways {
         all.push(attempt(options, way)?);
     }
-    Ok(tell(options, &all))
+    Ok(sheet(options, &all))
 }
 
 fn names() -> String {
@@ -107,7 +107,7 @@ fn attempt(options: &Options, way: Way) -> anyhow::Result<Tried> {
     let first = options.common.seed;
     let houses = if way.is_right() { options.seeds } else { WRONG_SEEDS };
     let mut tried = Tried { way, large: None, houses: 0, customers: 0, broken: None, violation: None };
-    progress::step(0, houses as usize, &format!("{}: the large house", way.name()));
+    progress::step(0, houses as usize, &format!("{}: large show", way.name()));
     let lasts = Duration::from_millis(100) * u32::try_from(options.seats)?.max(40);
     let weather = Weather::Quiet;
     let large =
@@ -137,16 +137,16 @@ fn attempt(options: &Options, way: Way) -> anyhow::Result<Tried> {
     Ok(tried)
 }
 
-fn tell(options: &Options, all: &[Tried]) -> Sheet {
+fn sheet(options: &Options, all: &[Tried]) -> Sheet {
     let mut table = Table::new(
         "",
         &[
             "way",
-            "should be",
+            "expected",
             "seats",
-            "customers told",
+            "tickets confirmed",
             "sold twice",
-            "small houses",
+            "small shows",
             "customers",
             "first seat sold twice",
         ],
@@ -155,7 +155,7 @@ fn tell(options: &Options, all: &[Tried]) -> Sheet {
         let large = tried.large.as_ref();
         table.row([
             tried.way.story().to_owned(),
-            if tried.way.is_right() { "right" } else { "wrong" }.to_owned(),
+            if tried.way.is_right() { "correct" } else { "incorrect" }.to_owned(),
             large.map_or(0, |large| large.seats).to_string(),
             large.map_or(0, |large| large.customers).to_string(),
             large.map_or(0, |large| large.oversold).to_string(),
@@ -166,14 +166,14 @@ fn tell(options: &Options, all: &[Tried]) -> Sheet {
     }
     let mut tables = vec![table];
     let mut notes = vec![
-        "The large house is quiet but for sellers who stand still now and then, and clocks that differ. Small houses have 40 seats and whatever faults their seed draws: \
-         crashes, power cuts, partitions, loss, damaged disks."
+        "The only faults in the large show are paused sellers and clock drift. Small shows have 40 seats and random \
+         faults: crashes, power cuts, partitions, message loss and damaged disks."
             .to_owned(),
     ];
     let broken = all.iter().filter_map(|tried| Some((tried.way, tried.broken.as_ref()?)));
     let mut sales = Table::new(
-        "How it comes to that: every sale of the first seat that was sold twice",
-        &["way", "seat", "cinema, seller", "looked", "asked", "told the customer", "why"],
+        "Every sale of the first seat that was sold twice",
+        &["way", "seat", "cinema, seller", "read", "write", "confirmed", "cause"],
     );
     for (way, sold) in broken {
         for sale in &sold.twice {
@@ -190,12 +190,16 @@ fn tell(options: &Options, all: &[Tried]) -> Sheet {
     }
     if !sales.rows.is_empty() {
         tables.push(sales);
-        notes.push("Times count from the opening. The wrong ways write one less than they read, without comparing it with what the store holds by then.".to_owned());
+        notes.push(
+            "Times count from the opening. The incorrect ways decrement the count that they read, without \
+         checking that it is still current."
+                .to_owned(),
+        );
     }
     let wrong: Vec<String> = all.iter().filter(|tried| !tried.is_as_claimed()).map(complaint).collect();
     let right = all.iter().filter(|tried| tried.way.is_right()).count();
     let found = format!(
-        "{right} right ways sold no seat twice to {} customers; {} wrong ones did.",
+        "{right} correct ways sold no seat twice to {} customers; {} incorrect ones did.",
         all.iter()
             .filter(|tried| tried.way.is_right())
             .map(|tried| tried.customers + tried.large.as_ref().map_or(0, |large| large.customers))
@@ -219,8 +223,12 @@ fn tell(options: &Options, all: &[Tried]) -> Sheet {
         })
         .collect();
     Sheet {
-        title: "Two cinemas, one house".to_owned(),
-        claim: "Two cinemas that sell the same seats must put their sales into one order that both accept. Asking the other one, a third party, and hours of their own all do, if each sale is compared with what is left when it takes effect.".to_owned(),
+        title: "Two cinemas sell the same seats".to_owned(),
+        claim:
+            "Two cinemas that sell the same seats must agree on the order of their sales. Asking each other, \
+         using a third party and taking turns all work, provided that each sale is a compare-and-swap on the \
+         remaining seats."
+                .to_owned(),
         verdict: if wrong.is_empty() { Ok(found) } else { Err(wrong.join("; ")) },
         tables,
         notes,
@@ -233,9 +241,9 @@ fn tell(options: &Options, all: &[Tried]) -> Sheet {
 fn why(cause: Option<ResaleCause>) -> &'static str {
     match cause {
         None => "first sale",
-        Some(ResaleCause::Race) => "began to look before the first sale was acknowledged",
-        Some(ResaleCause::StaleRead) => "looked after the first sale, at a replica that did not have it yet",
-        Some(ResaleCause::CountRewritten) => "looked after another write had stored the same count again",
+        Some(ResaleCause::Race) => "the read started before the first sale was acknowledged",
+        Some(ResaleCause::StaleRead) => "stale read from a replica that did not have the first sale yet",
+        Some(ResaleCause::CountRewritten) => "another write had restored the old count before the read",
     }
 }
 
@@ -247,42 +255,27 @@ fn ms(ms: f64) -> String {
 fn complaint(tried: &Tried) -> String {
     let name = tried.way.name();
     match &tried.violation {
-        Some(violation) => format!("{name}: the store broke a promise: {violation}"),
+        Some(violation) => format!("{name}: the store violated a guarantee: {violation}"),
         None if tried.way.is_right() => format!("{name} sold a seat twice"),
         None => format!("{name} sold no seat twice with {} seeds", tried.houses),
     }
 }
 
-/// For each way a bar of the large house: seats sold once, and customers who share a seat.
+/// A bar for each way: the customers of the large show, with and without a seat of their own.
 fn picture(all: &[Tried]) -> String {
-    let mut out = String::from("<figure><div class=\"cards\">");
-    for tried in all {
-        let Some(large) = &tried.large else { continue };
-        let most = all
-            .iter()
-            .filter_map(|tried| tried.large.as_ref())
-            .map(|large| large.customers.max(large.seats))
-            .max()
-            .unwrap_or(1) as f64;
-        let once = (large.customers - large.oversold) as f64 / most * 296.0;
-        let twice = large.oversold as f64 / most * 296.0;
-        let house = large.seats as f64 / most * 296.0;
-        let _ = write!(
-            out,
-            "<div class=\"card\"><h2>{}</h2><p>{}</p><svg viewBox=\"0 0 300 48\" role=\"img\" aria-label=\"{} seats, {} customers, {} of them with a seat that somebody else has\">\
-             <rect class=\"good\" x=\"2\" y=\"4\" width=\"{once:.1}\" height=\"20\"/><rect class=\"bad\" x=\"{:.1}\" y=\"4\" width=\"{twice:.1}\" height=\"20\"/>\
-             <path class=\"edge\" d=\"M{:.1} 0V28\"/><text x=\"2\" y=\"42\" class=\"word\">{} seats, {} customers</text></svg></div>",
-            escape(tried.way.name()),
-            escape(tried.way.story()),
-            large.seats,
-            large.customers,
-            large.oversold,
-            2.0 + once,
-            2.0 + house,
-            large.seats,
-            large.customers
-        );
-    }
-    out.push_str("</div><figcaption><span class=\"k kg\"></span>customers with a seat of their own<span class=\"k kb\"></span>customers whose seat was sold before; the dashed line is the house</figcaption></figure>");
-    out
+    let shows = || all.iter().filter_map(|tried| Some((tried.way, tried.large.as_ref()?)));
+    let most = shows().map(|(_, sold)| sold.customers.max(sold.seats)).max().unwrap_or(1) as f64;
+    let cards = shows().map(|(way, sold)| {
+        let counts = format!("{} seats, {} customers", sold.seats, sold.customers);
+        let description = format!("{counts}, {} sold twice", sold.oversold);
+        let x = Axis::linear(0.0..most).title(&counts);
+        let mut chart = Chart::new(&description, (300.0, 56.0), x, Axis::linear(0.0..1.0));
+        let (once, seats) = ((sold.customers - sold.oversold) as f64, sold.seats as f64);
+        chart.bar(Color::Teal, 0.0..once, 0.15..0.85);
+        chart.bar(Color::Red, once..sold.customers as f64, 0.15..0.85);
+        chart.dashed([(seats, 0.0), (seats, 1.0)]);
+        page::card(way.name(), way.story(), &chart)
+    });
+    let legend = [(Color::Teal, "customers with their own seat"), (Color::Red, "seat already sold")];
+    page::figure(&page::grid(272, cards), "The dashed line is the number of seats.", &legend)
 }

@@ -1,14 +1,13 @@
-//! What textbooks say of consensus, as commands that measure it and fail when it is wrong.
+//! The commands: flags, tables and charts for each experiment.
 //!
-//! The experiments are in `synod-claims`; here they get their flags, their words and their pictures. Each command ends with 0 when its claim
-//! held, with 1 when it did not, and with 2 when it could not be run.
+//! Exit status: 0 if the claim holds, 1 if it does not, 2 if the experiment could not run.
 
-mod beside;
 mod cap;
 mod flags;
 mod flp;
 mod nines;
-mod page;
+mod programs;
+
 mod reads;
 mod sheet;
 mod tickets;
@@ -22,23 +21,24 @@ use self::sheet::Sheet;
 
 /// The commands.
 #[derive(Subcommand)]
-pub(crate) enum Command {
-    /// CAP, measured: every protocol and level through a partition, and what gives way
+pub enum Command {
+    /// Measure the availability and consistency of each protocol during a partition
     Cap(cap::Options),
-    /// FLP: an endless fair schedule for deterministic protocols, and the ways out of it
+    /// Find a schedule in which a deterministic protocol never decides (FLP)
     Flp(flp::Options),
-    /// Two cinemas sell the same seats: the ways that agree, and the ways that only look like it
+    /// Compare correct and incorrect ways for two cinemas to sell the same seats
     Tickets(tickets::Options),
-    /// How long a year's nines are, what a cluster makes of its members', and what is measured
+    /// Estimate a cluster's availability from simulated years or a recorded run
     Nines(nines::Options),
-    /// Replicas that agree perfectly, and clients who see the past all the same
+    /// Show that clients can read stale data although all replicas agree
     Agreement(reads::Agreement),
-    /// How long reads of each level lag behind: the window of eventual consistency
+    /// Measure how stale reads are at each consistency level
     Window(reads::Window),
 }
 
 /// Runs a command.
-pub(crate) fn run(command: &Command) -> ExitCode {
+#[must_use]
+pub fn run(command: &Command) -> ExitCode {
     let (name, common, sheet) = match command {
         Command::Cap(options) => ("cap", &options.common, cap::run(options)),
         Command::Flp(options) => ("flp", &options.common, flp::run(options)),
@@ -59,7 +59,7 @@ fn show(common: &Common, sheet: &Sheet) -> anyhow::Result<ExitCode> {
     } else if common.html.is_none() && common.into.is_none() {
         print!("{}", sheet.text());
     }
-    for (path, text) in [(&common.html, page::html as fn(&Sheet) -> String), (&common.into, Sheet::markdown)]
+    for (path, text) in [(&common.html, Sheet::html as fn(&Sheet) -> String), (&common.into, Sheet::markdown)]
     {
         let Some(path) = path else { continue };
         std::fs::write(path, text(sheet)).map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;

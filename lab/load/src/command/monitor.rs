@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use indicatif::{ProgressBar, ProgressStyle};
-use synod_load::process::{Usage, usage};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::process::{Usage, usage};
 
 pub(super) struct Monitor {
     bar: ProgressBar,

@@ -1,4 +1,4 @@
-//! `synod nines`: how long a year's nines are, what a cluster makes of its members', and what simulated years or a recorded run had.
+//! `synod nines`: a cluster's availability, computed from its members', simulated, or taken from a recorded run.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,40 +9,41 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use synod_chart::{Axis, Chart, Color, page, progress};
 use synod_check::formats;
-use synod_claims::nines::faults::{self, Cause, Rates};
-use synod_claims::nines::recorded::Account;
-use synod_claims::nines::year::{self, LongRunResult};
-use synod_claims::nines::{self, Cluster, Share, YEAR};
+use synod_sim::families::RaftFamily;
 
 use super::flags::Common;
 use super::sheet::{Sheet, Table};
-use crate::progress;
-use crate::simulate::families::RaftFamily;
+use crate::nines::faults::{self, Cause, Rates};
+use crate::nines::recorded::Account;
+use crate::nines::year::{self, LongRunResult};
+use crate::nines::{self, Cluster, Share, YEAR};
 
-/// What to count
+/// The flags of `synod nines`.
 #[derive(Args)]
-pub(crate) struct Options {
+pub struct Options {
     #[command(flatten)]
     pub(super) common: Common,
 
-    /// How many members the simulated cluster has, 1 to 9
+    /// Number of members in the simulated cluster, 1 to 9
     #[arg(long, default_value_t = 3)]
     members: u64,
 
-    /// How many years it lives
+    /// Number of years to simulate
     #[arg(long, default_value_t = 5)]
     years: u64,
 
-    /// How often something comes in a year, to each member or (upgrade, common) to the cluster: crash, upgrade, pause, cut, machine, common
+    /// Faults per year, for each member (crash, pause, cut, machine) or for the whole cluster (upgrade, common)
     #[arg(long = "rate", value_name = "CAUSE=TIMES")]
     rates: Vec<String>,
 
-    /// Count a recorded run instead: what `synod bench --history` wrote, or any history with times in nanoseconds
+    /// Analyze a recorded run instead: a file from `synod bench load --history`, or any history with times in
+    /// nanoseconds
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 
-    /// In a recorded run the service is down while nothing is answered for so many milliseconds
+    /// In a recorded run, count this many milliseconds without a response as an outage
     #[arg(long, default_value_t = 100, value_name = "MS")]
     limit: u64,
 }
@@ -63,7 +64,9 @@ fn rates(options: &Options) -> anyhow::Result<Rates> {
         });
         let names = Cause::ALL.map(Cause::name).join(", ");
         let (cause, times) = parsed.ok_or_else(|| {
-            anyhow::anyhow!("--rate {word}: CAUSE=TIMES expected, with 0 to 10000 times and one of {names}")
+            anyhow::anyhow!(
+                "--rate {word}: expected CAUSE=TIMES, where TIMES is 0 to 10000 and CAUSE is one of {names}"
+            )
         })?;
         rates.insert(cause, times);
     }
@@ -72,11 +75,11 @@ fn rates(options: &Options) -> anyhow::Result<Rates> {
 
 fn years(options: &Options) -> anyhow::Result<Sheet> {
     let (members, count, seed) = (options.members, options.years, options.common.seed);
-    anyhow::ensure!((1..=9).contains(&members), "--members {members}: 1 to 9 are possible");
-    anyhow::ensure!((1..=100_000).contains(&count), "--years {count}: 1 to 100000 are possible");
+    anyhow::ensure!((1..=9).contains(&members), "--members {members}: expected 1 to 9");
+    anyhow::ensure!((1..=100_000).contains(&count), "--years {count}: expected 1 to 100000");
     let last = seed
         .checked_add(count)
-        .ok_or_else(|| anyhow::anyhow!("--seed and --years together are beyond 2^64"))?;
+        .ok_or_else(|| anyhow::anyhow!("--seed and --years add up to more than 2^64; lower --seed"))?;
     let rates = rates(options)?;
     let mut lived: Vec<LongRunResult> = Vec::new();
     for seed in seed..last {
@@ -87,11 +90,12 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
     let (up, success) = (year::up(&lived, seed), year::success(&lived, seed));
     let violation = lived.iter().zip(seed..).find_map(|(year, seed)| Some((seed, year.violation.as_ref()?)));
     let mean =
-        |seconds: fn(&LongRunResult) -> f64| span(lived.iter().map(seconds).sum::<f64>() / count as f64);
+        |seconds: fn(&LongRunResult) -> f64| duration(lived.iter().map(seconds).sum::<f64>() / count as f64);
     let verdict = match violation {
         Some((seed, violation)) => Err(format!("seed {seed}: {violation}")),
         None => Ok(format!(
-            "with the assumed faults, {members} simulated members had {:.2} nines: {} a year without an answer. Of that time, {} was simulated, and {} was skipped while no majority was up.",
+            "with the assumed faults, {members} simulated members had {:.2} nines: {} of downtime per year. Of that \
+             time, {} was simulated, and {} was skipped while no majority was up.",
             nines::count(up.value),
             mean(LongRunResult::seconds_down),
             mean(|year| year.seconds_down() - year.down_skipped),
@@ -104,19 +108,23 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
     });
     Ok(Sheet {
         title: "Nines".to_owned(),
-        claim: "A cluster answers whenever a majority of its members is up and connected, except during elections. Its downtime depends on its size, and on the failures that its members have in common.".to_owned(),
+        claim: "A cluster answers whenever a majority of its members is up and connected, except during elections. \
+         Its downtime depends on its size, and on the failures that its members have in common.".to_owned(),
         verdict,
         tables: vec![calendar(), from_members(), measured(&lived, up, success), causes(&lived, &rates), takeovers(&lived)],
         notes: vec![
-            "Each member has one client that writes all the time. Down: none of them was answered for 100 ms. The share of requests is computed from these outages, \
+            "Each member has one client that writes all the time. Down: none of them was answered for 100 ms. The \
+             share of requests is computed from these outages, \
              for a client that finds a working member. The election timeout is 1 to 2 s."
                 .to_owned(),
             format!(
-                "Of each year, {} were simulated on average: from each change until every member of a majority answers steadily, or no majority is left. \
+                "Of each year, {} were simulated on average: from each change until every member of a majority \
+                 answers steadily, or no majority is left. \
                  The time until the next change is skipped, and counted as up or down accordingly.",
                 mean(|year| year.simulated)
             ),
-            "The rates are assumptions: `--rate CAUSE=TIMES`. The interval comes from resampling the simulated years, so it misses faults too rare to have occurred in them: \
+            "The rates are assumptions: `--rate CAUSE=TIMES`. The interval comes from resampling the simulated \
+             years, so it misses faults too rare to have occurred in them: \
              raise `--years` for those."
                 .to_owned(),
         ],
@@ -126,15 +134,15 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
     })
 }
 
-/// The survey's table, computed.
+/// The downtime per year for each number of nines.
 fn calendar() -> Table {
-    let mut table = Table::new("A year of 365 days", &["nines", "up", "may be down"]);
+    let mut table = Table::new("A year of 365 days", &["nines", "availability", "downtime"]);
     for nines in nines::nines() {
         let digits = (nines.count as usize).saturating_sub(2);
         table.row([
             nines.count.to_string(),
             format!("{:.digits$} %", (1.0 - nines.down) * 100.0),
-            span(nines.seconds),
+            duration(nines.seconds),
         ]);
     }
     table
@@ -152,8 +160,8 @@ const CLUSTERS: [(&str, Cluster); 7] = [
 
 fn from_members() -> Table {
     let mut table = Table::new(
-        "Nines of a cluster whose members have two or three nines, by the share of what is down that is down for all",
-        &["needed", "99 %, none", "1 % in common", "10 %", "99.9 %, none", "1 % in common", "10 %"],
+        "Nines of a cluster, by the availability of a member and the share of downtime common to all members",
+        &["quorum", "99 %, none", "1 % in common", "10 %", "99.9 %, none", "1 % in common", "10 %"],
     );
     for (name, cluster) in CLUSTERS {
         let nines =
@@ -172,14 +180,14 @@ fn from_members() -> Table {
 }
 
 fn measured(lived: &[LongRunResult], up: Share, success: Share) -> Table {
-    let mut table = Table::new("Measured", &["what", "share", "95 % interval", "nines", "a year without"]);
-    for (name, share) in [("time with answers", up), ("requests answered in a second", success)] {
+    let mut table = Table::new("Measured", &["what", "share", "95 % interval", "nines", "downtime per year"]);
+    for (name, share) in [("uptime", up), ("requests answered within a second", success)] {
         table.row([
             name.to_owned(),
             percent(share.value),
             interval(share),
             format!("{:.2}", nines::count(share.value)),
-            span((1.0 - share.value) * YEAR.as_secs_f64()),
+            duration((1.0 - share.value) * YEAR.as_secs_f64()),
         ]);
     }
     let worst = lived.iter().map(LongRunResult::seconds_down).fold(0.0, f64::max);
@@ -188,15 +196,15 @@ fn measured(lived: &[LongRunResult], up: Share, success: Share) -> Table {
         percent(1.0 - worst / YEAR.as_secs_f64()),
         String::new(),
         format!("{:.2}", nines::count(1.0 - worst / YEAR.as_secs_f64())),
-        span(worst),
+        duration(worst),
     ]);
     table
 }
 
 fn causes(lived: &[LongRunResult], rates: &Rates) -> Table {
     let mut table = Table::new(
-        "Down-time by cause",
-        &["cause", "assumed a year", "lasts", "faults in all years", "down a year"],
+        "Downtime by cause",
+        &["cause", "assumed per year", "duration", "faults in all years", "downtime per year"],
     );
     let mut down: BTreeMap<Cause, f64> = BTreeMap::new();
     for (cause, seconds) in lived.iter().flat_map(|year| &year.down) {
@@ -208,9 +216,9 @@ fn causes(lived: &[LongRunResult], rates: &Rates) -> Table {
         table.row([
             cause.name().to_owned(),
             format!("{rate}{of}"),
-            format!("{} to {}", span(least.as_secs_f64()), span(most.as_secs_f64())),
+            format!("{} to {}", duration(least.as_secs_f64()), duration(most.as_secs_f64())),
             lived.iter().filter_map(|year| year.causes.get(cause)).sum::<u32>().to_string(),
-            span(down.get(cause).copied().unwrap_or(0.0)),
+            duration(down.get(cause).copied().unwrap_or(0.0)),
         ]);
     }
     table
@@ -219,7 +227,7 @@ fn causes(lived: &[LongRunResult], rates: &Rates) -> Table {
 fn takeovers(lived: &[LongRunResult]) -> Table {
     let mut table = Table::new("After the loss of a leader", &["until", "median", "99 %"]);
     for (place, name) in
-        ["another member notices", "another one leads", "a client is answered"].into_iter().enumerate()
+        ["another member notices", "a new leader is elected", "a client is answered"].into_iter().enumerate()
     {
         let mut times: Vec<Duration> = lived
             .iter()
@@ -228,7 +236,7 @@ fn takeovers(lived: &[LongRunResult]) -> Table {
             .collect();
         times.sort_unstable();
         let of = |share| {
-            synod_claims::lab::quantile(&times, share).map_or("-".to_owned(), |time| span(time.as_secs_f64()))
+            crate::lab::quantile(&times, share).map_or("-".to_owned(), |time| duration(time.as_secs_f64()))
         };
         table.row([name.to_owned(), of(0.5), of(0.99)]);
     }
@@ -241,9 +249,9 @@ fn recorded(options: &Options, path: &Path) -> anyhow::Result<Sheet> {
     let histories = formats::read_all(BufReader::new(file), &name, &formats::Options::default())
         .map_err(|error| anyhow::anyhow!("--history {name}: {error}"))?;
     let [history] = &histories[..] else {
-        anyhow::bail!("--history {name}: one run is expected, and there are {}", histories.len());
+        anyhow::bail!("--history {name}: expected one run, found {}", histories.len());
     };
-    anyhow::ensure!(!history.operations.is_empty(), "--history {name}: nothing was asked in it");
+    anyhow::ensure!(!history.operations.is_empty(), "--history {name}: the history has no requests");
     let account = Account::of(history, Duration::from_millis(options.limit));
     let mut table = Table::new("", &["what", "figure"]);
     let mut row = |what: &str, figure: String| table.row([what.to_owned(), figure]);
@@ -252,22 +260,22 @@ fn recorded(options: &Options, path: &Path) -> anyhow::Result<Sheet> {
         "requests that succeeded",
         format!("{} ({})", percent(account.success.value), interval(account.success)),
     );
-    row("time with answers", format!("{}, {:.2} nines", percent(account.up), nines::count(account.up)));
-    row("length of the run", span(account.seconds));
-    row("spells without an answer", account.outages.len().to_string());
+    row("uptime", format!("{}, {:.2} nines", percent(account.up), nines::count(account.up)));
+    row("length of the run", duration(account.seconds));
+    row("outages", account.outages.len().to_string());
     let longest = account.outages.iter().map(|(_, lasted)| *lasted).fold(0.0, f64::max);
-    row("the longest", span(longest));
+    row("longest outage", duration(longest));
     Ok(Sheet {
         title: "Nines of a recorded run".to_owned(),
-        claim: "What clients were answered, and when nobody was.".to_owned(),
+        claim: "The share of successful requests, and the outages.".to_owned(),
         verdict: Ok(format!(
-            "{} of requests succeeded, and the service answered for {} of the time.",
+            "{} of requests succeeded, and the service was up for {} of the time.",
             percent(account.success.value),
             percent(account.up)
         )),
         tables: vec![table],
         notes: vec![format!(
-            "Down: nothing was answered for {} ms although somebody had asked.",
+            "An outage is at least {} ms without a response while a request is pending.",
             options.limit
         )],
         picture: timeline(&account),
@@ -276,75 +284,36 @@ fn recorded(options: &Options, path: &Path) -> anyhow::Result<Sheet> {
     })
 }
 
-/// When the service answered.
+/// The outages of a recorded run over time.
 fn timeline(account: &Account) -> String {
-    let mut out = String::from(
-        "<figure class=\"panel\"><svg viewBox=\"0 0 600 60\" role=\"img\" aria-label=\"when the service answered\"><rect class=\"good\" x=\"0\" y=\"4\" width=\"600\" height=\"30\"/>",
-    );
-    let x = |seconds: f64| 600.0 * seconds / account.seconds.max(1e-9);
-    for (at, lasted) in &account.outages {
-        let _ = write!(
-            out,
-            "<rect class=\"bad\" x=\"{:.1}\" y=\"4\" width=\"{:.1}\" height=\"30\"/>",
-            x(*at),
-            x(*lasted).max(1.0)
-        );
-    }
-    let _ = write!(
-        out,
-        "<text x=\"0\" y=\"52\">0</text><text x=\"600\" y=\"52\" text-anchor=\"end\">{}</text></svg>",
-        span(account.seconds)
-    );
-    out.push_str("<figcaption><span class=\"k kg\"></span>answered<span class=\"k kb\"></span>nobody was answered</figcaption></figure>");
-    out
+    let x = Axis::linear(0.0..account.seconds).round_ticks(10).title("seconds");
+    let mut chart = Chart::new("outages over time", (1100.0, 100.0), x, Axis::linear(0.0..1.0));
+    chart.bar(Color::Teal, 0.0..account.seconds, 0.0..1.0);
+    chart.bars(Color::Red, 1.0, account.outages.iter().map(|(at, lasted)| (*at..at + lasted, 0.0..1.0)));
+    page::figure(&page::card("Availability", "", &chart), "", &[(Color::Teal, "up"), (Color::Red, "down")])
 }
 
-/// Down-time a year on a logarithmic axis: computed for each cluster, and measured.
+/// Nines and downtime per year: computed for each cluster size, and simulated.
 fn picture(members: u64, up: Share) -> String {
-    let (left, width) = (150.0, 440.0);
-    // From a month to a tenth of a second.
-    let x = |seconds: f64| left + width * (1.0 - ((seconds.max(0.1).log10() + 1.0) / 7.5).min(1.0));
-    let mut bars: Vec<(String, f64, &str)> = CLUSTERS
-        .iter()
-        .map(|(name, cluster)| {
-            (
-                (*name).to_owned(),
-                (1.0 - nines::availability(*cluster, 0.99, 0.01)) * YEAR.as_secs_f64(),
-                "fill",
-            )
-        })
-        .collect();
-    bars.push((format!("{members} simulated"), (1.0 - up.value) * YEAR.as_secs_f64(), "good"));
-    let height = 26.0 * bars.len() as f64;
-    let mut out = format!(
-        "<figure class=\"panel\"><svg viewBox=\"0 0 600 {:.0}\" role=\"img\" aria-label=\"down-time a year by cluster\">",
-        height + 24.0
-    );
-    for nines in nines::nines().iter().take(8) {
-        let at = x(nines.seconds);
-        let _ = write!(
-            out,
-            "<path class=\"grid\" d=\"M{at:.1} 0V{height:.0}\"/><text x=\"{at:.1}\" y=\"{:.0}\" text-anchor=\"middle\">{}</text>",
-            height + 16.0,
-            nines.count
-        );
+    const NINES_MAX: f64 = 9.0;
+    let computed = |(name, cluster): &(&str, Cluster)| {
+        ((*name).to_owned(), nines::availability(*cluster, 0.99, 0.01), Color::Gray)
+    };
+    let mut bars: Vec<_> = CLUSTERS.iter().map(computed).collect();
+    bars.push((format!("{members} simulated"), up.value, Color::Teal));
+    let x = Axis::linear(0.0..NINES_MAX + 1.0).round_ticks(10).title("nines");
+    let y = Axis::rows(bars.iter().map(|(name, ..)| name));
+    let mut chart = Chart::new("nines by cluster size", (1100.0, 28.0 * bars.len() as f64 + 48.0), x, y);
+    for (row, (_, up, color)) in bars.iter().enumerate() {
+        let (row, count) = (row as f64, nines::count(*up).min(NINES_MAX));
+        chart.bar(*color, 0.0..count, row + 0.15..row + 0.85);
+        chart.label((count, row + 0.5), &duration((1.0 - up) * YEAR.as_secs_f64()));
     }
-    for (place, (name, seconds, class)) in bars.iter().enumerate() {
-        let y = 26.0 * place as f64;
-        let _ = write!(
-            out,
-            "<rect class=\"{class}\" x=\"{left}\" y=\"{:.1}\" width=\"{:.1}\" height=\"18\"/><text class=\"word\" x=\"0\" y=\"{:.1}\">{}</text><text class=\"word\" x=\"{:.1}\" y=\"{:.1}\">{}</text>",
-            y + 4.0,
-            (x(*seconds) - left).max(1.0),
-            y + 17.0,
-            super::page::escape(name),
-            x(*seconds).max(left) + 6.0,
-            y + 17.0,
-            span(*seconds)
-        );
-    }
-    out.push_str("</svg><figcaption>Nines, and the time a year without an answer. Pale: computed from members of 99 %, 1 % of their down-time in common. Strong: measured, with the assumed causes.</figcaption></figure>");
-    out
+    let legend = [
+        (Color::Gray, "computed: members are up 99 % of the time and share 1 % of their downtime"),
+        (Color::Teal, "simulated with the assumed faults"),
+    ];
+    page::figure(&page::card("Nines and downtime per year", "", &chart), "", &legend)
 }
 
 fn percent(share: f64) -> String {
@@ -356,8 +325,8 @@ fn interval(share: Share) -> String {
     format!("{} to {}", percent(share.low), percent(share.high))
 }
 
-/// Seconds as people say them.
-fn span(seconds: f64) -> String {
+/// Formats seconds in a suitable unit.
+fn duration(seconds: f64) -> String {
     let of = |value: f64, unit: &str| {
         let digits = if value >= 100.0 {
             0

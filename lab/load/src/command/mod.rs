@@ -11,12 +11,11 @@ mod watch;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-
 use synod_ctl::target::Target;
 
 /// Measure throughput, latency and resource usage of an etcd endpoint
 #[derive(Args)]
-pub(crate) struct Options {
+pub struct Options {
     #[command(subcommand)]
     what: What,
 }
@@ -38,7 +37,8 @@ enum What {
 }
 
 /// Runs the command.
-pub(crate) fn run(cluster: &Target, options: &Options) -> ExitCode {
+#[must_use]
+pub fn run(cluster: &Target, options: &Options) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -55,8 +55,8 @@ pub(crate) fn run(cluster: &Target, options: &Options) -> ExitCode {
             What::Stores(options) => stores::run(options).await,
         }
     });
-    outcome.unwrap_or_else(|wrong| {
-        eprintln!("synod bench: {wrong:#}");
+    outcome.unwrap_or_else(|error| {
+        eprintln!("synod bench: {error:#}");
         ExitCode::FAILURE
     })
 }

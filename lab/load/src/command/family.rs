@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use synod_load::cluster::Contender;
-use synod_load::family::{Figures, figures};
 use synod_member::protocol::{self, PROTOCOLS, ServedProtocol};
+use synod_simulate::messages::one_at_a_time;
 
 use super::compare::machine;
-use crate::simulate::messages::one_at_a_time;
+use crate::cluster::Contender;
+use crate::family::{Figures, figures};
 
 /// The cluster sizes to choose from.
 const SIZES: [usize; 6] = [3, 4, 5, 7, 9, 10];

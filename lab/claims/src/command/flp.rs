@@ -1,33 +1,31 @@
-//! `synod flp`: an endless fair schedule for deterministic protocols, found, and the ways out of it, measured.
+//! `synod flp`: finds an endless fair schedule for deterministic protocols, and measures three remedies.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use synod_claims::flp::ways::{self, BALLOTS_MAX, Coin, Duel};
-use synod_claims::flp::{self, Lasso, NotFound, Step};
+use synod_chart::{Axis, Chart, Color, page, progress};
 
 use super::flags::Common;
-use super::page::escape;
 use super::sheet::{Sheet, Table};
-use crate::progress;
+use crate::flp::ways::{self, BALLOTS_MAX, Coin, Duel};
+use crate::flp::{self, Lasso, NotFound, Step};
 
-/// How hard to try
+/// The flags of `synod flp`.
 #[derive(Args)]
-pub(crate) struct Options {
+pub struct Options {
     #[command(flatten)]
     pub(super) common: Common,
 
-    /// How often each loop is run
+    /// Number of times to repeat each loop
     #[arg(long, default_value_t = 1_000)]
     laps: usize,
 
-    /// How many decisions are measured for each number of replicas, and a quarter as many duels with random waits
+    /// Number of decisions to measure per cluster size; competing proposers run a quarter as often
     #[arg(long, default_value_t = 400)]
     runs: usize,
 
-    /// The most replicas that throw coins, 3 to 15
+    /// Largest cluster size for Ben-Or's randomized protocol, 3 to 15
     #[arg(long, default_value_t = 15)]
     replicas: usize,
 }
@@ -35,13 +33,13 @@ pub(crate) struct Options {
 type Search = fn(usize) -> Result<Lasso, NotFound>;
 
 const SEARCHES: [(&str, Search); 2] =
-    [("Ben-Or without its coin", flp::coinless), ("Basic Paxos without random waits", flp::paxos)];
+    [("Ben-Or without its coin", flp::coinless), ("Basic Paxos without random backoff", flp::paxos)];
 
 pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
     let (laps, runs, replicas) = (options.laps, options.runs, options.replicas);
-    anyhow::ensure!((1..=1_000_000).contains(&laps), "--laps {laps}: 1 to 1000000 are possible");
-    anyhow::ensure!((10..=1_000_000).contains(&runs), "--runs {runs}: 10 to 1000000 are possible");
-    anyhow::ensure!((3..=15).contains(&replicas), "--replicas {replicas}: 3 to 15 are possible");
+    anyhow::ensure!((1..=1_000_000).contains(&laps), "--laps {laps}: expected 1 to 1000000");
+    anyhow::ensure!((10..=1_000_000).contains(&runs), "--runs {runs}: expected 10 to 1000000");
+    anyhow::ensure!((3..=15).contains(&replicas), "--replicas {replicas}: expected 3 to 15");
     let steps = 3 + replicas.div_ceil(2);
     let mut found = Vec::new();
     for (done, (name, search)) in SEARCHES.iter().enumerate() {
@@ -50,20 +48,20 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
     }
     let mut coins = Vec::new();
     for count in (3..=replicas).step_by(2) {
-        progress::step(2 + coins.len(), steps, &format!("{count} replicas throw coins"));
+        progress::step(2 + coins.len(), steps, &format!("Ben-Or with {count} replicas"));
         coins.push(ways::coin(count, runs, options.common.seed));
     }
-    progress::step(steps - 1, steps, "random waits and a leader");
+    progress::step(steps - 1, steps, "random backoff and a leader");
     let (seed, few) = (options.common.seed, (runs / 4) as u64);
     let duels: Vec<Duel> = REACHES_MS.map(|reach| ways::duel(Duration::from_millis(reach), few, seed)).into();
     progress::step(steps, steps, "measured");
-    Ok(tell(options, &found, &coins, &duels))
+    Ok(sheet(options, &found, &coins, &duels))
 }
 
-/// For how long a scheduler may keep a message back.
+/// The longest delay of a message.
 const REACHES_MS: [u64; 4] = [2, 10, 50, 250];
 
-fn tell(
+fn sheet(
     options: &Options,
     found: &[(&str, Result<Lasso, NotFound>)],
     coins: &[Coin],
@@ -71,8 +69,17 @@ fn tell(
 ) -> Sheet {
     let mut wrong: Vec<String> = Vec::new();
     let mut schedules = Table::new(
-        "Endless schedules, found",
-        &["protocol", "inputs", "before the loop", "loop", "each hears", "run", "longest wait", "stopped"],
+        "Endless schedules",
+        &[
+            "protocol",
+            "inputs",
+            "before the loop",
+            "loop",
+            "received per process",
+            "repeated",
+            "longest wait",
+            "crashed",
+        ],
     );
     for (name, lasso) in found {
         let lasso = match lasso {
@@ -95,8 +102,8 @@ fn tell(
         ]);
     }
     let mut rounds = Table::new(
-        "Way out: a coin (Ben-Or), rounds until somebody decides",
-        &["replicas", "measured", "expected", "worst of"],
+        "Remedy: randomization (Ben-Or). Rounds until the first decision",
+        &["replicas", "measured", "expected", "runs: worst"],
     );
     for coin in coins {
         if !coin.agrees() {
@@ -113,8 +120,9 @@ fn tell(
         ]);
     }
     let mut others = Table::new(
-        "Ways out: random waits and a leader; ballots of Basic Paxos until a decision, against a scheduler that keeps a message back for so long at most",
-        &["reach", "two outbid at once", "two with random waits: median, worst", "one leads"],
+        "Remedies: random backoff, or a leader. Ballots until Basic Paxos decides, against a scheduler that delays \
+         messages",
+        &["longest delay", "two proposers, no backoff", "with backoff: median, worst", "one leader"],
     );
     let ballots = |ballots: Option<usize>| {
         ballots.map_or(format!("none in {BALLOTS_MAX}"), |ballots| ballots.to_string())
@@ -123,7 +131,7 @@ fn tell(
         let [fought, endless] = duel.patient;
         let ended = duel.ballots.map_or("none".to_owned(), |[median, worst]| format!("{median}, {worst}"));
         let endless = if endless > 0 {
-            format!("; {endless} of {fought} in none of {BALLOTS_MAX}")
+            format!("; {endless} of {fought} undecided after {BALLOTS_MAX}")
         } else {
             String::new()
         };
@@ -135,10 +143,11 @@ fn tell(
         ]);
     }
     if duels.first().is_some_and(|duel| duel.eager.is_some() || duel.patient[1] > 0 || duel.led.is_none()) {
-        wrong.push("random waits made no difference, or a leader did not decide".to_owned());
+        wrong.push("random backoff made no difference, or a leader did not decide".to_owned());
     }
     let verdict = if wrong.is_empty() {
-        Ok("both deterministic protocols have a schedule in which every message arrives, nobody stops, and nobody ever decides; with a coin, random waits or a leader they decide.".to_owned())
+        Ok("both deterministic protocols have a schedule in which every message arrives, no process crashes, and \
+         none ever decides. With randomization, random backoff or a leader, they decide.".to_owned())
     } else {
         Err(wrong.join("; "))
     };
@@ -151,12 +160,14 @@ fn tell(
         .collect();
     Sheet {
         title: "FLP: some schedule never ends".to_owned(),
-        claim: "No deterministic protocol decides in every schedule of an asynchronous network, even if only one process may stop.".to_owned(),
+        claim: "No deterministic protocol decides in every schedule of an asynchronous network, even if only one \
+         process may crash.".to_owned(),
         verdict,
         tables: vec![schedules, rounds, others],
         notes: vec![
-            "The search follows the proof: it always delivers the oldest message, behind as few others as leave both decisions possible, until a configuration comes back but for the \
-             numbers of its rounds. So every message arrives: the schedule is fair. `--json` and the page list each step."
+            "The search follows the proof: it always delivers the oldest message, after the fewest others that keep \
+             both decisions possible. It stops when a configuration repeats, apart from its round numbers. Every \
+             message arrives, so the schedule is fair. `--json` and the page list each step."
                 .to_owned(),
         ],
         picture: picture(found),
@@ -165,62 +176,38 @@ fn tell(
     }
 }
 
-/// Each schedule as a diagram of messages: what comes once, and the loop.
+/// Each schedule as a message diagram: the end of its prefix, and its loop.
 fn picture(found: &[(&str, Result<Lasso, NotFound>)]) -> String {
-    let mut out = String::from("<figure><div class=\"cards\">");
-    for (name, lasso) in found {
-        let Ok(lasso) = lasso else { continue };
+    let cards = found.iter().filter_map(|(name, lasso)| {
+        let lasso = lasso.as_ref().ok()?;
         let shown = lasso.prefix.len().min(PREFIX_MAX);
         let steps: Vec<&Step> =
             lasso.prefix[lasso.prefix.len() - shown..].iter().chain(&lasso.cycle).collect();
-        let (row, top) = (17.0, 24.0);
-        let height = top + row * steps.len() as f64 + 8.0;
-        let x = |process: u64| 24.0 + 46.0 * (process - 1) as f64;
-        let _ = write!(
-            out,
-            "<div class=\"card\"><h2>{}</h2><p>wants {}; loop of {} messages</p><svg viewBox=\"0 0 330 {height:.0}\" role=\"img\" aria-label=\"the last messages before the loop, and the loop\">",
-            escape(name),
-            lasso.inputs.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
-            lasso.cycle.len()
-        );
-        let start = top + row * shown as f64;
-        let _ = write!(
-            out,
-            "<rect class=\"fill\" x=\"2\" y=\"{:.0}\" width=\"326\" height=\"{:.0}\"/>",
-            start - 2.0,
-            row * lasso.cycle.len() as f64 + 4.0
-        );
-        for process in 1..=lasso.inputs.len() as u64 {
-            let _ = write!(
-                out,
-                "<text class=\"word\" x=\"{0:.0}\" y=\"12\" text-anchor=\"middle\">p{process}</text><path class=\"grid\" d=\"M{0:.0} 16V{height:.0}\"/>",
-                x(process)
-            );
+        let (processes, rows) = (lasso.inputs.len(), steps.len() as f64);
+        // The messages' texts take the width of five processes.
+        let x = Axis::linear(0.6..processes as f64 + 5.0)
+            .ticks((1..=processes).map(|id| (id as f64, format!("p{id}"))));
+        let size = (340.0, 17.0 * rows + 30.0);
+        let mut chart =
+            Chart::new("the last messages before the loop, and the loop", size, x, Axis::linear(rows..0.0));
+        chart.band(Color::Teal, shown as f64..rows);
+        for (row, step) in steps.iter().enumerate() {
+            let (color, y) = (if row < shown { Color::Gray } else { Color::Teal }, row as f64 + 0.5);
+            chart.arrow(color, step.from as f64, step.to as f64, y);
+            chart.label((processes as f64 + 0.2, y), &brief(&step.message));
         }
-        for (place, step) in steps.iter().enumerate() {
-            let y = top + row * place as f64 + 9.0;
-            let (from, to) = (x(step.from), x(step.to));
-            let tip = if to > from { to - 5.0 } else { to + 5.0 };
-            let _ = write!(
-                out,
-                "<path class=\"line s{}\" d=\"M{from:.0} {y:.0}H{to:.0}M{tip:.0} {:.0}L{to:.0} {y:.0}L{tip:.0} {:.0}\"/><text x=\"140\" y=\"{:.0}\">{}</text>",
-                if place < shown { 3 } else { 0 },
-                y - 4.0,
-                y + 4.0,
-                y + 4.0,
-                escape(&brief(&step.message))
-            );
-        }
-        out.push_str("</svg></div>");
-    }
-    out.push_str("</div><figcaption>Who hears what from whom, downward. The shaded part repeats for ever, with higher numbers.</figcaption></figure>");
-    out
+        let inputs: Vec<String> = lasso.inputs.iter().map(ToString::to_string).collect();
+        let subtitle = format!("inputs {}; loop of {} messages", inputs.join(", "), lasso.cycle.len());
+        Some(page::card(name, &subtitle, &chart))
+    });
+    let caption = "Messages in delivery order, from the top. The shaded part repeats forever with higher round numbers.";
+    page::figure(&page::grid(340, cards), caption, &[])
 }
 
-/// So many messages before the loop are drawn.
+/// The most messages that are drawn before the loop.
 const PREFIX_MAX: usize = 8;
 
-/// A message without what takes no part in the story.
+/// A message without its field names.
 fn brief(message: &str) -> String {
     let mut short = message
         .replace("slot: ", "")
