@@ -18,14 +18,17 @@ pub(crate) const PAGE: &str = "docs/limits.md";
 const BEGIN: &str = "<!-- limits: written by `cargo xtask limits` -->";
 const END: &str = "<!-- end of limits -->";
 
-/// Tools, and the files of theirs with limits that a command's user meets. Of all other crates every file is read.
+/// The directories with crates.
+const GROUPS: [&str; 3] = ["consensus", "store", "lab"];
+
+/// Tools, and their files with limits that a user of a command meets. Of other crates in `lab/` no file is read, and of
+/// all remaining crates every file.
 const TOOLS: &[(&str, &[&str])] = &[
-    ("api", &[]),
-    ("check", &["src/formats"]),
-    ("claims", &[]),
-    ("cli", &["src/ctl", "src/demo.rs"]),
-    ("load", &["src/plan.rs", "src/watch.rs"]),
-    ("sim", &["src/generals/rules.rs"]),
+    ("consensus/sim", &["src/generals/rules.rs"]),
+    ("lab/check", &["src/formats"]),
+    ("lab/harness", &["src"]),
+    ("lab/load", &["src/plan.rs", "src/watch.rs"]),
+    ("store/api", &[]),
 ];
 
 /// Of the protocols the options matter alone: what else is bounded there, only their messages meet.
@@ -43,7 +46,17 @@ const TABLES: &[(&str, &[&str])] = &[
     ("Leases", &["LEASE", "lease", "lessor", "leading"]),
     (
         "Members and peers",
-        &["transport", "cluster", "joining", "changing", "transfer", "ELECTION", "wire", "core/"],
+        &[
+            "transport",
+            "consensus/net/",
+            "cluster",
+            "joining",
+            "changing",
+            "transfer",
+            "ELECTION",
+            "wire",
+            "core/",
+        ],
     ),
     (
         "Log, snapshots and files",
@@ -53,7 +66,7 @@ const TABLES: &[(&str, &[&str])] = &[
     ("The PBFT proxy", &["proxy", "witness", "testify", "once.rs"]),
     ("Files of etcd", &["etcd-files/"]),
     ("Checker", &["check/"]),
-    ("Other commands", &["cli/", "load/", "sim/"]),
+    ("Other commands", &["server/src/demo", "ctl/", "store/client/", "load/", "sim/"]),
     ("Inside a member", INSIDE),
 ];
 
@@ -144,10 +157,17 @@ fn tables(limits: &[Limit]) -> String {
 /// Every limit, in the order of the files.
 fn limits(workspace: &Path) -> Result<Vec<Limit>> {
     let mut files = Vec::new();
-    for folder in entries(&workspace.join("crates"))? {
-        let tool = TOOLS.iter().find(|(name, _)| folder.ends_with(name));
-        for place in tool.map_or(&["src"][..], |(_, places)| places) {
-            sources(&folder.join(place), &mut files)?;
+    let groups = GROUPS.iter().map(|group| workspace.join(group)).filter(|group| group.is_dir());
+    let crates = groups.map(|group| entries(&group)).collect::<Result<Vec<_>>>()?.concat();
+    for directory in crates.iter().filter(|directory| directory.join("src").is_dir()) {
+        let name = directory.strip_prefix(workspace)?;
+        let places = match TOOLS.iter().find(|(tool, _)| name == Path::new(tool)) {
+            Some((_, places)) => *places,
+            None if name.starts_with("lab") => &[],
+            None => &["src"],
+        };
+        for place in places {
+            sources(&directory.join(place), &mut files)?;
         }
     }
     let mut found = Vec::new();
@@ -179,7 +199,7 @@ fn sources(path: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
     if path.is_dir() {
         return entries(path)?.iter().try_for_each(|path| sources(path, files));
     }
-    ensure!(path.is_file(), "{} is not there: mend TOOLS in xtask/src/limits.rs", path.display());
+    ensure!(path.is_file(), "{} does not exist: update TOOLS in xtask/src/limits.rs", path.display());
     if path.extension().is_some_and(|it| it == "rs") && path.file_name().is_some_and(|it| it != "tests.rs") {
         files.push(path.to_path_buf());
     }

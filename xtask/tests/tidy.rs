@@ -1,36 +1,18 @@
-//! The house rules that a machine can see: floors, stories, sizes, and what must never be committed.
+//! The house rules that a program can check: dependencies between crates, file sizes, and what must never be committed.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-/// Crates by floor: one may depend on lower floors only.
-const FLOORS: &[(&str, u8)] = &[
-    ("synod-core", 0),
-    ("synod-protocols", 1),
-    ("synod-kv", 1),
-    ("synod-wal", 1),
-    ("synod-check", 1),
-    ("synod-api", 1),
-    ("synod-http2", 1),
-    ("synod-replica", 1),
-    ("synod-node", 2),
-    ("synod-etcd-files", 2),
-    ("synod-tls", 2),
-    ("synod-sim", 3),
-    ("synod-front", 3),
-    ("synod-proxy", 4),
-    ("synod-member", 5),
-    ("synod-load", 3),
-    ("synod-claims", 5),
-    ("synod-harness", 4),
-    ("synod-cli", 6),
-];
+use serde_json::Value;
 
-/// One file for each protocol next to the command that runs them, included by the simulator's tests as well.
-const FAMILIES: &str = "cli/src/simulate/families";
+/// The top-level directories with crates, lowest first. A crate depends only on its own group and on lower ones.
+const GROUPS: [&str; 4] = ["consensus", "store", "lab", "cli"];
 
-/// Folders of the protocols' crate that are no protocol: what several of them are built on.
+/// Crates that get time and I/O by argument, so that the simulator can run them. They depend only on one another.
+const DETERMINISTIC: [&str; 5] = ["synod-core", "synod-protocols", "synod-replica", "synod-node", "synod-kv"];
+
+/// Directories of the protocols' crate that are no protocol: what several of them are built on.
 const SHARED: &[&str] = &["flow"];
 
 /// Lines that a source file may have without a reason.
@@ -40,16 +22,58 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace").to_path_buf()
 }
 
-/// Every file that git tracks or would track, relative to the root.
+fn output(command: &mut Command) -> String {
+    let output = command.current_dir(root()).output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("UTF-8")
+}
+
+/// Every file that git tracks or would track, relative to the root. In a source archive, every file but build output.
 fn files() -> Vec<PathBuf> {
-    let listed = std::process::Command::new("git")
-        .args(["ls-files", "--cached", "--others", "--exclude-standard"])
-        .current_dir(root())
-        .output();
-    let Ok(listed) = listed.as_ref().map(|output| String::from_utf8_lossy(&output.stdout)) else {
-        return Vec::new();
+    let listed = if root().join(".git").exists() {
+        output(Command::new("git").args(["ls-files", "--cached", "--others", "--exclude-standard"]))
+    } else {
+        output(Command::new("find").args([".", "-name", "target", "-prune", "-o", "-type", "f", "-print"]))
     };
-    listed.lines().map(PathBuf::from).filter(|path| root().join(path).is_file()).collect()
+    let paths = listed.lines().map(|line| PathBuf::from(line.trim_start_matches("./")));
+    let files: Vec<PathBuf> = paths.filter(|path| root().join(path).is_file()).collect();
+    assert!(files.len() > 100, "only {} files were found", files.len());
+    files
+}
+
+/// A dependency of one workspace crate on another.
+struct Dependency {
+    from: String,
+    to: String,
+    /// The positions in [`GROUPS`] of both.
+    groups: (usize, usize),
+    for_tests: bool,
+}
+
+fn dependencies() -> Vec<Dependency> {
+    let metadata = output(Command::new(env!("CARGO")).args(["metadata", "--no-deps", "--format-version=1"]));
+    let metadata: Value = serde_json::from_str(&metadata).expect("JSON");
+    let text = |value: &Value| value.as_str().expect("a string").to_owned();
+    let group = |path: &Value| {
+        let inside = |group: &&str| {
+            Path::new(&text(path)).starts_with(Path::new(&text(&metadata["workspace_root"])).join(group))
+        };
+        GROUPS.iter().position(inside).unwrap_or_else(|| panic!("{path} is in none of {GROUPS:?}"))
+    };
+    let mut found = Vec::new();
+    for package in metadata["packages"].as_array().expect("packages") {
+        let all = package["dependencies"].as_array().expect("dependencies");
+        found.extend(all.iter().filter(|dependency| dependency["path"].is_string()).map(|dependency| {
+            Dependency {
+                from: text(&package["name"]),
+                to: text(&dependency["name"]),
+                groups: (group(&package["manifest_path"]), group(&dependency["path"])),
+                for_tests: dependency["kind"] == "dev",
+            }
+        }));
+    }
+    assert!(found.len() > 20, "only {} dependencies were found", found.len());
+    found
 }
 
 fn rust_sources() -> Vec<(PathBuf, String)> {
@@ -65,29 +89,57 @@ fn complain(problems: &[String], rule: &str) {
     assert!(problems.is_empty(), "{rule}\n{}", problems.join("\n"));
 }
 
-/// A crate imports lower floors only, so that a protocol can never come to know a socket.
+/// The library knows nothing of the store or the laboratory, and the store nothing of the laboratory.
 #[test]
-fn crates_import_lower_floors_only() {
-    let floors: BTreeMap<&str, u8> = FLOORS.iter().copied().collect();
+fn crates_depend_on_their_own_or_lower_groups() {
+    let upward = dependencies().into_iter().filter(|it| it.groups.0 < it.groups.1);
+    let problems: Vec<String> = upward.map(|it| format!("{} depends on {}", it.from, it.to)).collect();
+    complain(&problems, "consensus/ depends on nothing in store/ or lab/, and store/ on nothing in lab/");
+}
+
+/// A protocol can never come to know a socket.
+#[test]
+fn deterministic_crates_depend_only_on_one_another() {
+    let is_listed = |name: &String| DETERMINISTIC.contains(&name.as_str());
+    let outward =
+        dependencies().into_iter().filter(|it| is_listed(&it.from) && !is_listed(&it.to) && !it.for_tests);
+    let problems: Vec<String> = outward.map(|it| format!("{} depends on {}", it.from, it.to)).collect();
+    complain(&problems, "deterministic crates depend only on one another");
+}
+
+/// Crates share code through dependencies, which the rules above can see.
+#[test]
+fn no_module_path_leaves_its_crate() {
+    let crate_of = |file: &Path| {
+        let file = file.canonicalize().ok()?;
+        file.ancestors().find(|directory| directory.join("Cargo.toml").is_file()).map(Path::to_path_buf)
+    };
     let mut problems = Vec::new();
-    for entry in fs::read_dir(root().join("crates")).expect("the crates").flatten() {
-        let Ok(manifest) = fs::read_to_string(entry.path().join("Cargo.toml")) else { continue };
-        let field = manifest.lines().find_map(|line| line.strip_prefix("name = \""));
-        let name = field.and_then(|rest| rest.split('"').next()).unwrap_or_default();
-        let Some(floor) = floors.get(name) else {
-            problems.push(format!("{name}: on no floor; add it to the table in this test"));
-            continue;
-        };
-        let dependencies = manifest.split("[dependencies]").nth(1).unwrap_or_default();
-        let dependencies = dependencies.split("\n[").next().unwrap_or_default();
-        for line in dependencies.lines() {
-            let dependency = line.split(['.', ' ', '=']).next().unwrap_or_default();
-            if floors.get(dependency).is_some_and(|other| other >= floor) {
-                problems.push(format!("{name} (floor {floor}) imports {dependency}"));
+    for (path, text) in rust_sources() {
+        let file = root().join(&path);
+        for included in
+            text.lines().filter_map(|line| line.trim().strip_prefix("#[path = \"")?.split('"').next())
+        {
+            if crate_of(&file.with_file_name(included)) != crate_of(&file) {
+                problems.push(format!("{}: {included}", path.display()));
             }
         }
     }
-    complain(&problems, "a crate imports lower floors only");
+    complain(&problems, "no `#[path]` leaves its crate");
+}
+
+/// The chart and the changelog cannot read the version from `Cargo.toml`.
+#[test]
+fn the_chart_and_the_changelog_have_the_version() {
+    let version = env!("CARGO_PKG_VERSION");
+    for (file, line) in [
+        ("packages/helm/synod/Chart.yaml", format!("version: {version}")),
+        ("packages/helm/synod/Chart.yaml", format!("appVersion: {version}")),
+        ("CHANGELOG.md", format!("## {version}")),
+    ] {
+        let text = fs::read_to_string(root().join(file)).expect(file);
+        assert!(text.lines().any(|it| it == line), "{file} lacks the line `{line}`");
+    }
 }
 
 /// One protocol never imports another: what they share belongs to core.
@@ -128,8 +180,8 @@ fn files_open_with_a_story_and_end_in_time() {
             ));
         }
         let inside = path.iter().skip_while(|part| *part != "src").count();
-        if path.starts_with("crates") && inside > 3 && !path.starts_with(FAMILIES) {
-            problems.push(format!("{}: folders are one level deep under src", path.display()));
+        if GROUPS.iter().any(|group| path.starts_with(group)) && inside > 3 {
+            problems.push(format!("{}: directories are one level deep under src", path.display()));
         }
     }
     complain(&problems, "files of 60 to 400 lines that open with their story");
@@ -148,11 +200,13 @@ fn nothing_is_left_open() {
         ["/wo", "rk/"].concat(),
         ["/ro", "ot/"].concat(),
         ["/tmp/tar", "get"].concat(),
+        ["shared/ora", "cles"].concat(),
     ];
     let mut problems = Vec::new();
     for path in files() {
         let Ok(text) = fs::read_to_string(root().join(&path)) else { continue };
-        if path.ends_with("Cargo.lock") {
+        // CI alone has a default place for the public test files.
+        if path.ends_with("Cargo.lock") || path == Path::new(".ci/run") {
             continue;
         }
         for (number, line) in text.lines().enumerate() {
