@@ -1,0 +1,30 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  ci:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    # .ci/run installs Debian's packages, and its tests mount a tmpfs and listen on ::1.
+    container:
+      image: rust:1.95-bookworm
+      options: --init --cap-add SYS_ADMIN --security-opt apparmor=unconfined --shm-size 1g --sysctl net.ipv6.conf.all.disable_ipv6=0
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+          cache: false
+      - uses: taiki-e/install-action@v2
+        with:
+          tool: cargo-deny
+      # The checkout belongs to another user than the container's.
+      - run: git config --global --add safe.directory "$PWD"
+      - run: .ci/run
