@@ -298,6 +298,7 @@ impl DiskFile for RealFile {
         self.0.sync_all()
     }
 
+    #[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
     fn settle(&self, from: u64) -> io::Result<()> {
         self.0.sync_data()?;
         // The kernel keeps a page that is dropped only in part.

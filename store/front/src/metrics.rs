@@ -357,7 +357,10 @@ fn labels(method: Method) -> [(&'static str, &'static str); 3] {
 
 /// Milliseconds of a clock that costs next to nothing, and is some milliseconds late.
 fn coarse_millis() -> u32 {
+    #[cfg(target_os = "linux")]
     let now = rustix::time::clock_gettime(rustix::time::ClockId::MonotonicCoarse);
+    #[cfg(not(target_os = "linux"))]
+    let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     (now.tv_sec as u32).wrapping_mul(1000).wrapping_add((now.tv_nsec / 1_000_000) as u32)
 }
 

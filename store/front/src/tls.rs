@@ -46,6 +46,7 @@ pub(crate) fn log_refused_tls(said: &[u8], peer: &str) {
 /// A connection that carries HTTP.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     /// The TCP connection below, if it is one.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code))]
     fn tcp(&self) -> Option<&TcpStream>;
 }
 
