@@ -5,12 +5,14 @@
 //! | [`Transport`] | framed, checksummed connections to all peers; [`Inbound`] receives from them |
 //! | [`PeerTls`], [`PeerSecurity`] | the TLS settings between members, and their opened certificates |
 //! | [`Address`], [`Listener`], [`TlsPort`] | URLs, listening sockets, and TLS handshakes on them |
+//! | [`http`] | an HTTP/1.1 client |
 //! | [`descriptors`] | how many connections each kind of port may have |
 //! | [`Histogram`], [`Throttle`], [`priority`] | latency metrics, rate-limited logging, and thread priority |
 
 mod address;
 pub mod descriptors;
 mod histogram;
+pub mod http;
 mod listener;
 pub mod priority;
 mod throttle;
@@ -26,5 +28,5 @@ pub use tls_port::TlsPort;
 pub use tls_settings::{Certificate, PeerTls, PortTls};
 pub use transport::{
     Answering, Channel, FRAME_BYTES_MAX, Identity, Inbound, PeerListener, PeerNumbers, PeerSecurity,
-    PeerStream, Prepared, Transport,
+    Prepared, Transport,
 };

@@ -318,6 +318,7 @@ async fn dial(
         match frame::decode(&mut answer, HELLO_BYTES_MAX).map_err(io::Error::other)? {
             Some((Kind::Welcome, text)) => return Ok((stream, hello::announced(&text))),
             Some((Kind::Refused, why)) => {
+                // Older releases send the same sentence, so it must not change.
                 if why == Rejection::Removed(identity.me).to_string() {
                     inbound.link(link.to, LinkEvent::Removed);
                 }

@@ -36,7 +36,7 @@ pub use hello::Channel;
 
 use link::{Due, Link};
 pub use numbers::PeerNumbers;
-pub use secure::{PeerSecurity, PeerStream};
+pub use secure::PeerSecurity;
 
 use crate::{Address, Listener};
 

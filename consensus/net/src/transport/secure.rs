@@ -65,7 +65,7 @@ impl PeerSecurity {
     }
 
     /// Connects to a member.
-    pub async fn dial(&self, address: &Address) -> io::Result<PeerStream> {
+    pub(crate) async fn dial(&self, address: &Address) -> io::Result<PeerStream> {
         let is_tls = address.scheme.is_tls();
         let socket = if let Some(path) = address.path() {
             let stream = UnixStream::connect(path).await?;
@@ -163,7 +163,7 @@ async fn check_hosts(
 }
 
 /// A connection to a member: plain over TCP, plain over a Unix socket, or TLS over either.
-pub type PeerStream = Either<TcpStream, Either<UnixStream, Box<TlsStream>>>;
+pub(crate) type PeerStream = Either<TcpStream, Either<UnixStream, Box<TlsStream>>>;
 
 /// Both directions, to be used at the same time.
 pub(super) fn split(stream: PeerStream) -> io::Result<(PeerReader, PeerWriter)> {

@@ -13,8 +13,7 @@ use std::time::Duration;
 use serde_json::Value;
 use synod_core::NodeId;
 use synod_front::values::Address;
-use synod_net::PeerSecurity;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use synod_net::{PeerSecurity, http};
 use tokio::time::timeout;
 
 use super::founder;
@@ -25,8 +24,6 @@ use crate::protocol::DiskLoss;
 
 /// How long another member may take to answer a joining one, until the next is asked.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// Bytes of that answer.
-const PAGE_BYTES_MAX: u64 = 1 << 20;
 /// Attempts of a joining member to reach the others.
 const ROUNDS: usize = 5;
 
@@ -267,33 +264,12 @@ pub(super) async fn fetch(
     security: &PeerSecurity,
     patience: Duration,
 ) -> Result<String, String> {
-    let asking = async {
-        let mut stream = security.dial(address).await?;
-        let host = address.certified_host();
-        let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        stream.flush().await?;
-        let (mut answer, mut stream) = (Vec::new(), stream.take(PAGE_BYTES_MAX));
-        // etcd may keep the connection open for seconds after its response.
-        while !is_complete(&answer) && stream.read_buf(&mut answer).await? > 0 {}
-        Ok::<String, std::io::Error>(String::from_utf8_lossy(&answer).into_owned())
-    };
-    let answer = timeout(patience, asking).await.map_err(|_| format!("no answer within {patience:?}"))?;
-    let answer = answer.map_err(|error| error.to_string())?;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or("the response is not HTTP")?;
-    if head.split(' ').nth(1) != Some("200") {
-        return Err(NOT_SYNOD.to_owned());
+    let answer = timeout(patience, http::get(address, path, security)).await;
+    match answer.map_err(|_| format!("no answer within {patience:?}"))? {
+        Ok((200, body)) => Ok(String::from_utf8_lossy(&body).into_owned()),
+        Ok(_) => Err(NOT_SYNOD.to_owned()),
+        Err(error) => Err(error.to_string()),
     }
-    Ok(body.to_owned())
-}
-
-/// Whether an HTTP response has all the bytes of its content-length.
-fn is_complete(response: &[u8]) -> bool {
-    let Some(end) = response.windows(4).position(|four| four == b"\r\n\r\n") else { return false };
-    let head = String::from_utf8_lossy(&response[..end]).to_ascii_lowercase();
-    let length =
-        head.lines().find_map(|line| line.strip_prefix("content-length:")?.trim().parse::<usize>().ok());
-    length.is_some_and(|length| response.len() - end - 4 >= length)
 }
 
 fn parse(body: &str) -> Option<Page> {
