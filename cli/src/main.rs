@@ -3,10 +3,6 @@
 //! Without a subcommand it runs the demo. Started under the name `etcd` (a link to it), it takes etcd's
 //! command line as it is; under the names `etcdctl` and `etcdutl` it is those tools.
 
-
-mod play;
-mod simulate;
-
 mod help;
 
 use std::ffi::OsString;
@@ -15,7 +11,6 @@ use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-
 
 use synod_ctl::target::Target;
 use synod_ctl::words::{self, Dialect};
@@ -36,7 +31,11 @@ enum Command {
     /// Run a local cluster in this process (the default)
     Demo(demo::Options),
     /// Find the strongest consistency level of a history
-    #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, disable_help_subcommand = true)]
+    #[command(
+        args_conflicts_with_subcommands = true,
+        subcommand_negates_reqs = true,
+        disable_help_subcommand = true
+    )]
     #[cfg(feature = "lab")]
     Check {
         /// The checks of etcdctl, which need a running cluster
@@ -46,11 +45,11 @@ enum Command {
         histories: synod_check_cli::Args,
     },
     #[cfg(feature = "lab")]
-    Simulate(simulate::Options),
+    Simulate(synod_simulate::Options),
     #[cfg(feature = "lab")]
     Test(Box<synod_harness::Args>),
     #[cfg(feature = "lab")]
-    Play(play::Options),
+    Play(synod_play::Options),
     Contract(contract::Options),
     Keygen(keygen::Options),
     #[cfg(feature = "lab")]
@@ -92,10 +91,10 @@ const LEGACY_FLAGS: [&str; 3] = ["endpoints", "command_timeout", "write_out"];
 /// The command line. Only commands that talk to a cluster show the flags for that.
 fn command() -> clap::Command {
     let of_cluster = synod_ctl::Command::augment_subcommands(clap::Command::new(""));
-    
+
     let flags = Target::augment_args(clap::Command::new(""));
     let flags: Vec<clap::Arg> = flags.get_arguments().cloned().collect();
-    
+
     let legacy = flags.iter().filter(|flag| LEGACY_FLAGS.contains(&flag.get_id().as_str()));
     Cli::command().mut_args(|arg| arg.global(false)).mut_subcommands(|command| {
         let name = command.get_name();
@@ -113,7 +112,8 @@ fn parse(words: Vec<OsString>) -> Cli {
     let mut command = command();
     command.build();
     let words = words::rewrite(&command, words, Dialect::Synod);
-    let matches = help::group_commands(command).try_get_matches_from(words).unwrap_or_else(|error| exit(&error));
+    let matches =
+        help::group_commands(command).try_get_matches_from(words).unwrap_or_else(|error| exit(&error));
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
@@ -180,11 +180,11 @@ fn main() -> ExitCode {
         }
         Command::Man { directory } => man(&directory),
         #[cfg(feature = "lab")]
-        Command::Simulate(options) => simulate::run(&options),
+        Command::Simulate(options) => synod_simulate::run(&options),
         #[cfg(feature = "lab")]
         Command::Test(args) => synod_harness::run(&args),
         #[cfg(feature = "lab")]
-        Command::Play(options) => play::run(&options),
+        Command::Play(options) => synod_play::run(&options),
         Command::Contract(options) => contract::run(&options),
         #[cfg(feature = "lab")]
         Command::Check { cluster: Some(check), .. } => synod_ctl::run_check(&cli.target, &check),
@@ -194,10 +194,10 @@ fn main() -> ExitCode {
     }
 }
 
-
 /// Writes a page for the program and for each of its commands.
 fn man(directory: &Path) -> ExitCode {
-    let written = std::fs::create_dir_all(directory).and_then(|()| clap_mangen::generate_to(command(), directory));
+    let written =
+        std::fs::create_dir_all(directory).and_then(|()| clap_mangen::generate_to(command(), directory));
     match written {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
