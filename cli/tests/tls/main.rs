@@ -7,7 +7,7 @@ mod common;
 mod matrix;
 mod settings;
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Write;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -154,10 +154,10 @@ fn certificates_are_replaced_while_clients_write() {
     });
     // Another authority vouches for the new one: who trusts only that one can connect from now on.
     let folder_of_next = folder.path().join("next");
-    fs::create_dir(&folder_of_next).expect("a folder");
+    std::fs::create_dir(&folder_of_next).expect("a folder");
     let replaced = next.sign(&folder_of_next, "server");
     for (from, to) in replaced.iter().zip(&server) {
-        fs::copy(from, to).expect("copied");
+        std::fs::copy(from, to).expect("copied");
     }
     let (served, text) = synod(&member.endpoint, &next.file, Some(&alice), &["get", "a"]);
     assert!(served, "{text}");
@@ -165,7 +165,7 @@ fn certificates_are_replaced_while_clients_write() {
     assert!(!served && text.contains("signed by an unknown CA"), "{text}");
     let output = load.wait_with_output().expect("it ends");
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("a report");
-    let log = fs::read_to_string(&member.log).unwrap_or_default();
+    let log = std::fs::read_to_string(&member.log).unwrap_or_default();
     assert!(output.status.success(), "{report} {log}");
     let first = if report.is_array() { &report[0] } else { &report };
     assert_eq!((&first["failed"], first["succeeded"] == 0), (&serde_json::json!(0), false), "{report}");

@@ -133,13 +133,14 @@ impl Client {
     ///
     /// # Errors
     /// The status of a failed call.
-    pub async fn stream<R: Message, M: Message + Default>(
+    pub async fn stream<M: Message + Default>(
         &mut self,
         method: Method,
-        request: &R,
-        on: impl FnMut(M) -> ControlFlow<()>,
+        request: &impl Message,
+        mut on: impl FnMut(M) -> ControlFlow<()>,
     ) -> Result<(), CallError> {
-        self.converse(method, request, &mut mpsc::unbounded_channel::<R>().1, on).await
+        let on = |message| decode(message).map(&mut on);
+        self.exchange(method, request, has_one_request(method), |_, _| {}, on).await
     }
 
     /// As [`Client::stream`]; the requests in `more` are sent as they come.
@@ -158,9 +159,8 @@ impl Client {
                 encode(&request.into(), out);
             }
         };
-        // Servers may wait for the end of the only request before they answer.
-        let is_only_request = method.shape() == Shape::ServerStream;
-        self.exchange(method, request, is_only_request, more, |message| decode(message).map(&mut on)).await
+        self.exchange(method, request, has_one_request(method), more, |message| decode(message).map(&mut on))
+            .await
     }
 
     /// Runs a call until it ends or `on` breaks. `more` appends further requests to a buffer.
@@ -238,6 +238,11 @@ impl Client {
         self.connection = None;
         Some(outcome.map_or_else(CallError::from, |()| CallError::closed()))
     }
+}
+
+/// Whether a streaming call takes one request only. Servers may wait for its end before they answer.
+fn has_one_request(method: Method) -> bool {
+    method.shape() == Shape::ServerStream
 }
 
 /// Appends a message with its prefix.

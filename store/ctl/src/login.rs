@@ -12,7 +12,7 @@ use super::usage::Usage;
 /// The user; the flags are etcdctl's.
 #[derive(Args, Clone, Default)]
 #[group(skip)]
-pub struct Login {
+pub(crate) struct Login {
     /// User, as NAME or NAME:PASSWORD; prompts for the password if none is given
     #[arg(id = "login-user", long = "user", global = true, value_name = "NAME[:PASSWORD]")]
     #[arg(env = "ETCDCTL_USER", hide_env_values = true, help_heading = "Cluster")]
