@@ -10,19 +10,16 @@ use synod_sim::diagram::{Run, page};
 use synod_sim::family::Family as _;
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
-use synod_sim::sweep;
 use synod_sim::trace::{Filter, Happening, Recorder, What};
+use synod_simulate::store;
 
 use browser::Browser;
 use common::{SYNOD, ended, installed_or_skip};
-use families::PbftFamily;
+use synod_sim::families::PbftFamily;
 
 #[path = "common/browser.rs"]
 mod browser;
 mod common;
-#[path = "../src/simulate/families/mod.rs"]
-#[allow(unused_macros, unused_imports, reason = "the table serves whoever includes it")]
-mod families;
 
 /// A browser that reports errors and requests; `None`, with a word, where there is none.
 fn browser(width: u32, height: u32) -> Option<Browser> {
@@ -139,7 +136,7 @@ fn a_failure_is_told_first() {
         ..RunOptions::default()
     };
     // The command would go on to look for the smallest failure.
-    let run = |seed| sweep::run::<PbftFamily>(seed, &wishes, Recorder::recording()).expect("it runs");
+    let run = |seed| store::run::<PbftFamily>(seed, &wishes, Recorder::recording()).expect("it runs");
     let failed = (1..100).map(run).find(|outcome| outcome.violation.is_some());
     let outcome = failed.expect("two liars of four replicas break agreement");
     let run = Run {

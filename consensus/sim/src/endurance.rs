@@ -9,7 +9,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use crate::family::Family;
-use crate::oracle::history::Judged;
+use crate::oracle::Judged;
+use crate::subject::Subject;
 use crate::swarm::{self, RunOptionsError};
 use crate::trace::Recorder;
 use crate::world::{Operator, Outcome, Recovery, World};
@@ -28,9 +29,9 @@ pub struct LongRun {
 }
 
 /// The result of a long run.
-pub struct LongRunResult {
+pub struct LongRunResult<S: Subject> {
     /// The verdict of the oracles, and the figures.
-    pub outcome: Outcome,
+    pub outcome: Outcome<S>,
     /// The summary as a page for the documentation.
     pub summary: String,
 }
@@ -40,14 +41,14 @@ impl LongRun {
     ///
     /// # Errors
     /// If the protocol does not support the options.
-    pub fn live<F: Family>(
+    pub fn live<F: Family, S: Subject<Config = ()>>(
         &self,
         mut watch: impl FnMut(u64, usize),
-    ) -> Result<LongRunResult, RunOptionsError> {
+    ) -> Result<LongRunResult<S>, RunOptionsError> {
         let pace = Duration::from_secs(3600 * self.hours);
-        let plan = swarm::long_life::<F>(self.seed, DAY * self.days as u32, pace)?;
+        let plan = swarm::long_life::<F, S>(self.seed, DAY * self.days as u32, pace)?;
         let planned = plan.planned.len();
-        let mut world = World::<F>::new(self.seed, plan, Recorder::default());
+        let mut world = World::<F, S>::new(self.seed, plan, Recorder::default());
         world.employ();
         let mut days = 0;
         while days < self.days && world.violation().is_none() {
@@ -61,13 +62,13 @@ impl LongRun {
         Ok(LongRunResult { outcome, summary })
     }
 
-    fn summary(
+    fn summary<S: Subject>(
         &self,
         protocol: &str,
         days: u64,
         planned: usize,
         books: &Operator,
-        outcome: &Outcome,
+        outcome: &Outcome<S>,
     ) -> String {
         let mut out = format!(
             "# {days} simulated days of one {protocol} cluster\n\nMade by `synod simulate endure --protocol {protocol} --days {0} --seed {1} --hours {2}`. Three replicas far \

@@ -1,12 +1,10 @@
 //! The description of a protocol for the simulator.
 //!
-//! The simulator is generic over protocols and imports none. The command line and tests describe each protocol
-//! by implementing [`Family`] for an empty type.
+//! A protocol is described by implementing [`Family`] for an empty type; [`crate::families`] does so for ours.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use synod_check::verdict::Level;
 use synod_core::{Described, Index, Members, Order, Protocol, Rng, Role};
 
 use crate::byzantine::{Lie, LieFrequency, States};
@@ -26,7 +24,7 @@ pub trait Family: Sized + 'static {
     const SCRIPTS: Order = Self::ORDER;
 
     /// The consistency level of its reads: of fenced ones, or of local ones if it has no fences.
-    const LEVEL: Level;
+    const LEVEL: Consistency;
 
     /// How reads are answered.
     const READS: Reads = Reads::Fenced;
@@ -68,7 +66,7 @@ pub trait Family: Sized + 'static {
     }
 
     /// The consistency level with these options; by default the family's own.
-    fn level(_options: &<Self::Protocol as Protocol>::Options) -> Level {
+    fn level(_options: &<Self::Protocol as Protocol>::Options) -> Consistency {
         Self::LEVEL
     }
 
@@ -168,6 +166,17 @@ pub trait Family: Sized + 'static {
     ) -> Option<<Self::Protocol as Protocol>::Message> {
         None
     }
+}
+
+/// The consistency level that a protocol promises its clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Consistency {
+    /// Every operation takes effect at one instant between its request and its reply.
+    Linearizable,
+    /// Effects follow their causes, and concurrent writes are resolved in the same way everywhere.
+    CausalConvergence,
+    /// Replicas agree once writes stop.
+    Eventual,
 }
 
 /// Whether applied and acknowledged commands are final.

@@ -2,7 +2,7 @@
 //! find it.
 //!
 //! Mutants reproduce well-known bugs (each description names the system that shipped it): of a protocol, and of
-//! the log, the store and the replica ([`crate::mutants`]). They exist only with the cargo feature `mutants`,
+//! the other layers ([`crate::mutants`]). They exist only with the cargo feature `mutants`,
 //! and the option `mutant` activates one. A mutant that no seed finds is a gap in the simulator, and stays in
 //! the table as such. A seed that also fails without the mutant does not count.
 
@@ -13,20 +13,11 @@ use synod_core::Described as _;
 
 use crate::family::Family;
 use crate::faults::FaultSet;
+use crate::mutants::Mutant;
+use crate::subject::Subject;
 use crate::swarm::{RunOptions, RunOptionsError};
 use crate::trace::Recorder;
 use crate::{mutants as beneath, seed};
-
-/// A mutant to find.
-#[derive(Clone, Copy, Debug)]
-pub struct Mutant {
-    /// The protocol, or the layer below it.
-    pub part: &'static str,
-    /// The value of the option `mutant`.
-    pub name: &'static str,
-    /// A one-line description.
-    pub story: &'static str,
-}
 
 /// The limits of a hunt.
 #[derive(Clone, Copy, Debug)]
@@ -59,10 +50,10 @@ pub struct HuntResult {
 
 /// The mutants of a protocol; for Raft also those of the layers below.
 #[must_use]
-pub fn mutants<F: Family>() -> Vec<Mutant> {
+pub fn mutants<F: Family, S: Subject>() -> Vec<Mutant> {
     let own = F::Protocol::mutants().into_iter().map(|(name, story)| Mutant { part: F::NAME, name, story });
-    let beneath = beneath::all().into_iter().filter(|_| F::NAME == "raft");
-    own.chain(beneath.map(|(part, name, story)| Mutant { part, name, story })).collect()
+    let beneath = beneath::all::<S>().into_iter().filter(|_| F::NAME == "raft");
+    own.chain(beneath).collect()
 }
 
 impl Hunt {
@@ -70,13 +61,16 @@ impl Hunt {
     ///
     /// # Errors
     /// If the protocol does not have it.
-    pub fn hunt<F: Family>(&self, mutant: &Mutant) -> Result<Option<Hit>, RunOptionsError> {
+    pub fn hunt<F: Family, S: Subject<Config = ()>>(
+        &self,
+        mutant: &Mutant,
+    ) -> Result<Option<Hit>, RunOptionsError> {
         let plain = RunOptions { faults: FaultSet::all(), safety: self.safety, ..RunOptions::default() };
         let options = vec![("mutant".to_owned(), mutant.name.to_owned())];
         let wishes = RunOptions { options, ..plain.clone() };
         for seed in 1..=self.seeds_max {
-            if let Some(violation) = seed::run::<F>(seed, &wishes, Recorder::default())?.violation
-                && seed::run::<F>(seed, &plain, Recorder::default())?.violation.is_none()
+            if let Some(violation) = seed::run::<F, S>(&(), seed, &wishes, Recorder::default())?.violation
+                && seed::run::<F, S>(&(), seed, &plain, Recorder::default())?.violation.is_none()
             {
                 return Ok(Some(Hit { seed, property: violation.property }));
             }

@@ -1,27 +1,53 @@
-//! The simulated state machine: the production store with an audit trail.
+//! The audit trail around the state machine under test.
 //!
-//! [`Audited`] keeps a *chain*: a digest over every command applied since the start, in order, and over the
-//! store's own digest after each ([`Store::digest`] covers the whole replicated state). Two replicas with the
-//! same chain after the same number of commands had the same state at every index. Snapshots include the chain,
-//! so that a restored replica continues it.
+//! [`Audited`] keeps a *chain*: a digest over every command applied since the start, in order, and over the state
+//! machine's own digest after each. Two replicas with the same chain after the same number of commands had the same
+//! state at every index. Snapshots include the chain, so that a restored replica continues it.
 
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use synod_core::Level;
 use synod_core::{
     Audience, Command, CommandId, Frozen, Index, Machine, Merging, NodeId, SnapshotRef, SnapshotSource,
     Stamp, Tuning, Vector,
 };
-use synod_kv::op::RangeRequest;
-use synod_kv::snapshot::FrozenStore;
-use synod_kv::{OpError, Store};
 use synod_node::Application;
 
-use crate::ask::first_pair;
-pub use crate::ask::{Answer, Ask, Pair, SCRAP_KEYS, Said, Way, key_name, key_number};
+/// A state machine that the oracles can inspect.
+pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
+    /// A cheap digest of the replicated state, taken after every command.
+    fn running_digest(&self) -> u64;
+
+    /// A digest of the replicated state, computed from scratch.
+    fn state_digest(&self) -> u64 {
+        self.running_digest()
+    }
+
+    /// A digest of the contents without their history: equal on replicas that have converged.
+    fn contents_digest(&self) -> u64 {
+        self.state_digest()
+    }
+
+    /// Called after each command and each restore, with the number of commands so far and their chain.
+    fn reached(&mut self, _count: u64, _chain: u64) {}
+
+    /// As [`Machine::merging`], by shared reference.
+    fn as_merging(&self) -> Option<&dyn Merging<Self::Reply, Self::Frozen>> {
+        None
+    }
+
+    /// What it has applied, without a total order.
+    fn vector(&self) -> Option<&Vector> {
+        None
+    }
+
+    /// The clock that all future commands exceed, without a total order.
+    fn floor(&self) -> u64 {
+        0
+    }
+}
 
 /// An applied command.
 #[derive(Clone, Copy, Debug)]
@@ -36,18 +62,15 @@ pub struct Applied {
     pub payload: u64,
     /// The chain after it.
     pub chain: u64,
-    /// The store's revision after it.
-    pub revision: i64,
 }
 
-/// The store with an audit trail.
-#[derive(Default)]
-pub struct Audited {
-    /// The store.
-    pub store: Store,
+/// A state machine with an audit trail.
+pub struct Audited<M> {
+    /// The state machine.
+    pub inner: M,
     /// The number of commands applied since the start.
     pub count: u64,
-    /// The digest over all of them, and over the store after each.
+    /// The digest over all of them, and over the state after each.
     pub chain: u64,
     /// The commands applied since the oracles last took them.
     pub trail: Vec<Applied>,
@@ -62,9 +85,7 @@ pub struct Audited {
     /// A command whose clock was below the floor that no future command should violate: its clock, and the
     /// floor.
     pub late: Option<(u64, u64)>,
-    /// Whether it belongs to an older release, which knows neither users nor snapshots with them.
-    pub is_older: bool,
-    /// Bytes that make each snapshot larger, as a large store would.
+    /// Bytes that make each snapshot larger, as a large state would.
     pub ballast: u64,
 }
 
@@ -88,192 +109,122 @@ pub fn digest(bytes: &[u8]) -> u64 {
     digest
 }
 
-impl Audited {
-    /// A state machine that records the IDs of applied commands.
-    #[must_use]
-    pub fn with_memory() -> Audited {
-        Audited { seen: Some(BTreeSet::new()), ..Audited::default() }
-    }
-
-    /// The state machine of this replica for a protocol without a total order.
-    #[must_use]
-    pub fn convergent(node: NodeId) -> Audited {
-        Audited { store: Store::convergent(node), ..Audited::with_memory() }
-    }
-
-    /// A digest of all keys and values without their history: equal on replicas that have converged.
-    #[must_use]
-    pub fn contents(&self) -> u64 {
-        if self.store.vector().is_some() {
-            return self.store.contents_digest();
-        }
-        self.pairs().iter().fold(0, |digest, (key, pair)| mix(mix(digest, *key), pair.value))
-    }
-
-    /// Whether any key is attached to this lease.
-    #[must_use]
-    pub fn holds_keys_of(&self, lease: i64) -> bool {
-        self.pairs().iter().any(|(_, pair)| pair.lease == lease)
-    }
-
-    /// All keys with their values.
-    fn pairs(&self) -> Vec<(u64, Pair)> {
-        let all = RangeRequest {
-            key: Bytes::from_static(&[0]),
-            range_end: Bytes::from_static(&[0]),
-            ..RangeRequest::default()
-        };
-        let Ok(range) = self.store.range(&all) else { return Vec::new() };
-        range.kvs.encoded().filter_map(Pair::parse).collect()
-    }
-
-    /// Reads a key's present value.
-    #[must_use]
-    pub fn get(&self, key: u64) -> Said {
-        let request = RangeRequest { key: key_name(key), ..RangeRequest::default() };
-        let answer = match self.store.range(&request) {
-            Ok(range) => Answer::Read(first_pair(&range)),
-            Err(error) => Answer::Error(error),
-        };
-        Said { revision: self.store.revision(), answer }
-    }
-
-    /// A digest of the whole present state, computed afresh.
-    #[must_use]
-    pub fn state(&self) -> u64 {
-        self.store.digest_audited()
-    }
-}
-
-impl Machine for Audited {
-    type Reply = Said;
-    type Frozen = FrozenAudited;
-
-    fn tuning(&mut self) -> Option<&mut dyn Tuning> {
-        Some(self)
-    }
-
-    fn merging(&mut self) -> Option<&mut dyn Merging<Said, FrozenAudited>> {
-        Some(self)
-    }
-
-    fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Said {
-        if self.is_older && synod_kv::level::of_command(&command.payload) > Level::UNANNOUNCED {
-            self.audit(at, command);
-            return Said { revision: self.store.revision(), answer: Answer::Error(OpError::UnknownCommand) };
-        }
-        let reply = self.store.apply_command(at, command, audience);
-        self.audit(at, command);
-        // Replies are only computed for waiting clients.
-        reply.into()
-    }
-
-    fn is_unknown(reply: &Said) -> bool {
-        reply.answer == Answer::Error(OpError::UnknownCommand)
-    }
-
-    fn freeze(&self) -> FrozenAudited {
-        let seen = self.seen.clone().unwrap_or_default();
-        FrozenAudited {
-            store: self.store.freeze(),
-            count: self.count,
-            chain: self.chain,
-            seen,
-            ballast: self.ballast,
+impl<M: Auditable> Audited<M> {
+    /// Wraps an empty state machine.
+    pub fn new(inner: M) -> Self {
+        Audited {
+            inner,
+            count: 0,
+            chain: 0,
+            trail: Vec::new(),
+            seen: None,
+            doubled: None,
+            pasts: Vec::new(),
+            past: Vector::default(),
+            late: None,
+            ballast: 0,
         }
     }
 
-    fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
-        let theirs = Contained::read(source)?;
-        self.store.restore(&theirs.store)?;
-        if self.is_older && self.store.level() > Level::UNANNOUNCED {
-            return Err(io::ErrorKind::Unsupported.into());
-        }
-        (self.count, self.chain) = (theirs.count, theirs.chain);
-        if let Some(known) = &mut self.seen {
-            *known = theirs.seen;
-        }
-        Ok(())
-    }
-}
-
-impl Tuning for Audited {
-    fn expect(&mut self, commands: &[Command]) {
-        self.store.expect(commands);
-    }
-
-    fn is_one_write(&self, command: &Command) -> bool {
-        self.store.is_one_write(command)
-    }
-
-    /// Runs take snapshots often, also while overwritten values wait for a compaction.
-    fn superseded_bytes(&self) -> u64 {
-        0
-    }
-}
-
-impl Merging<Said, FrozenAudited> for Audited {
-    fn stamped(&mut self, stamp: &Stamp) {
-        self.past = self.store.vector().cloned().unwrap_or_default();
-        self.store.stamped(stamp);
-    }
-
-    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> Said {
-        let floor = self.store.floor();
-        if stamp.clock <= floor {
-            self.late = Some((stamp.clock, floor));
-        }
-        let reply = self.store.apply_stamped(at, stamp, command, audience);
-        self.audit(at, command);
-        self.pasts.push(self.past.clone());
-        reply.into()
-    }
-
-    fn merge(&self, other: &SnapshotRef, at: Index) -> io::Result<FrozenAudited> {
-        let theirs = Contained::read(other)?;
-        let store = self.store.merge(&theirs.store, at)?;
-        let mut seen = self.seen.clone().unwrap_or_default();
-        seen.extend(theirs.seen);
-        // Without a total order there is no chain.
-        Ok(FrozenAudited {
-            store,
-            count: seen.len() as u64,
-            chain: mix(self.chain, theirs.chain),
-            seen,
-            ballast: self.ballast,
-        })
-    }
-}
-
-impl Application for Audited {
-    type State = Store;
-
-    fn with_state<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R {
-        work(&mut self.store)
-    }
-}
-
-impl Audited {
     fn audit(&mut self, at: Index, command: &Command) {
-        let (payload, revision) = (digest(&command.payload), self.store.revision());
+        let payload = digest(&command.payload);
         self.count += 1;
-        for number in [at.0, command.id.origin.0, command.id.number, payload, self.store.digest()] {
+        for number in [at.0, command.id.origin.0, command.id.number, payload, self.inner.running_digest()] {
             self.chain = mix(self.chain, number);
         }
         let (count, id, chain) = (self.count, command.id, self.chain);
         if self.seen.as_mut().is_some_and(|seen| !seen.insert(id)) {
             self.doubled = Some(id);
         }
-        self.trail.push(Applied { at, count, id, payload, chain, revision });
+        self.trail.push(Applied { at, count, id, payload, chain });
+        self.inner.reached(count, chain);
     }
 }
 
-/// The header of a snapshot, and the store's part of it.
+impl<M: Auditable> Machine for Audited<M> {
+    type Reply = M::Reply;
+    type Frozen = FrozenAudited<M::Frozen>;
+
+    fn tuning(&mut self) -> Option<&mut dyn Tuning> {
+        self.inner.tuning()
+    }
+
+    fn merging(&mut self) -> Option<&mut dyn Merging<M::Reply, Self::Frozen>> {
+        self.inner.as_merging()?;
+        Some(self)
+    }
+
+    fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> M::Reply {
+        let reply = self.inner.apply(at, command, audience);
+        self.audit(at, command);
+        reply
+    }
+
+    fn is_unknown(reply: &M::Reply) -> bool {
+        M::is_unknown(reply)
+    }
+
+    fn freeze(&self) -> Self::Frozen {
+        let (inner, seen) = (self.inner.freeze(), self.seen.clone().unwrap_or_default());
+        FrozenAudited { inner, count: self.count, chain: self.chain, seen, ballast: self.ballast }
+    }
+
+    fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
+        let theirs = Contained::read(source)?;
+        self.inner.restore(&theirs.inner)?;
+        (self.count, self.chain) = (theirs.count, theirs.chain);
+        if let Some(known) = &mut self.seen {
+            *known = theirs.seen;
+        }
+        self.inner.reached(self.count, self.chain);
+        Ok(())
+    }
+}
+
+const MERGES: &str = "only a machine that merges is asked to";
+
+impl<M: Auditable> Merging<M::Reply, FrozenAudited<M::Frozen>> for Audited<M> {
+    fn stamped(&mut self, stamp: &Stamp) {
+        self.past = self.inner.vector().cloned().unwrap_or_default();
+        self.inner.merging().expect(MERGES).stamped(stamp);
+    }
+
+    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> M::Reply {
+        let floor = self.inner.floor();
+        if stamp.clock <= floor {
+            self.late = Some((stamp.clock, floor));
+        }
+        let reply = self.inner.merging().expect(MERGES).apply_stamped(at, stamp, command, audience);
+        self.audit(at, command);
+        self.pasts.push(self.past.clone());
+        reply
+    }
+
+    fn merge(&self, other: &SnapshotRef, at: Index) -> io::Result<FrozenAudited<M::Frozen>> {
+        let theirs = Contained::read(other)?;
+        let inner = self.inner.as_merging().expect(MERGES).merge(&theirs.inner, at)?;
+        let mut seen = self.seen.clone().unwrap_or_default();
+        seen.extend(theirs.seen);
+        // Without a total order there is no chain.
+        let (count, chain) = (seen.len() as u64, mix(self.chain, theirs.chain));
+        Ok(FrozenAudited { inner, count, chain, seen, ballast: self.ballast })
+    }
+}
+
+impl<M: Auditable> Application for Audited<M> {
+    type State = M::State;
+
+    fn with_state<R>(&mut self, work: impl FnOnce(&mut M::State) -> R) -> R {
+        self.inner.with_state(work)
+    }
+}
+
+/// The header of a snapshot, and the state machine's part of it.
 struct Contained {
     count: u64,
     chain: u64,
     seen: BTreeSet<CommandId>,
-    store: SnapshotRef,
+    inner: SnapshotRef,
 }
 
 impl Contained {
@@ -303,12 +254,12 @@ impl Contained {
             count,
             chain,
             seen,
-            store: SnapshotRef { at: source.at, bytes: rest, source: behind },
+            inner: SnapshotRef { at: source.at, bytes: rest, source: behind },
         })
     }
 }
 
-/// Before the store's own snapshot: count, chain, the number of command IDs that follow, and the ballast after those.
+/// Before the state machine's own snapshot: count, chain, the number of command IDs that follow, and the ballast after those.
 const HEADER_NUMBERS: usize = 4;
 
 /// A snapshot without its header.
@@ -325,15 +276,15 @@ impl SnapshotSource for Behind {
 
 /// An immutable view of the state, for a snapshot.
 #[derive(Clone)]
-pub struct FrozenAudited {
-    store: FrozenStore,
+pub struct FrozenAudited<Z> {
+    inner: Z,
     count: u64,
     chain: u64,
     seen: BTreeSet<CommandId>,
     ballast: u64,
 }
 
-impl Frozen for FrozenAudited {
+impl<Z: Frozen> Frozen for FrozenAudited<Z> {
     fn write_to(self, out: &mut dyn io::Write) -> io::Result<()> {
         let header = [self.count, self.chain, self.seen.len() as u64, self.ballast];
         let names = self.seen.iter().flat_map(|id| [id.origin.0, id.number]);
@@ -341,6 +292,6 @@ impl Frozen for FrozenAudited {
             out.write_all(&number.to_le_bytes())?;
         }
         out.write_all(&vec![0; self.ballast as usize])?;
-        self.store.write_to(out)
+        self.inner.write_to(out)
     }
 }

@@ -1,49 +1,70 @@
-//! Mutants of the layers below a protocol: log, replica, node, store. The option `mutant=NAME` activates one, as with
-//! a protocol's own; they exist only with the cargo feature `mutants`.
+//! Mutants of the layers other than the protocol: log, replica, node and state machine. The option `mutant=NAME`
+//! activates one, as with a protocol's own; they exist only with the cargo feature `mutants`.
 
-/// All mutants: layer, name and description; none in an ordinary build.
+use std::marker::PhantomData;
+
+use crate::subject::Subject;
+
+/// Our own code with one rule left out.
+#[derive(Clone, Copy, Debug)]
+pub struct Mutant {
+    /// The protocol, or another layer.
+    pub part: &'static str,
+    /// The value of the option `mutant`.
+    pub name: &'static str,
+    /// A one-line description.
+    pub story: &'static str,
+}
+
+/// All mutants; none in an ordinary build.
 #[must_use]
-pub fn all() -> Vec<(&'static str, &'static str, &'static str)> {
+pub fn all<S: Subject>() -> Vec<Mutant> {
     let mut all = Vec::new();
     if cfg!(feature = "mutants") {
-        all.extend(synod_wal::mutants::Mutant::ALL.iter().map(|it| ("log", it.name(), it.story())));
-        all.extend(synod_replica::mutants::Mutant::ALL.iter().map(|it| ("replica", it.name(), it.story())));
-        all.extend(synod_node::mutants::Mutant::ALL.iter().map(|it| ("node", it.name(), it.story())));
-        all.extend(synod_kv::mutants::Mutant::ALL.iter().map(|it| ("store", it.name(), it.story())));
+        macro_rules! add {
+            ($($part:literal $layer:ident)*) => { $(
+                let known = $layer::mutants::Mutant::ALL.iter();
+                all.extend(known.map(|it| Mutant { part: $part, name: it.name(), story: it.story() }));
+            )* };
+        }
+        add!("log" synod_wal "replica" synod_replica "node" synod_node);
+        all.extend(S::mutants());
     }
     all
 }
 
 /// The mutant of this name, if there is one.
 #[must_use]
-pub fn named(name: &str) -> Option<&'static str> {
-    all().into_iter().find(|(_, known, _)| *known == name).map(|(_, known, _)| known)
+pub fn named<S: Subject>(name: &str) -> Option<&'static str> {
+    all::<S>().into_iter().map(|mutant| mutant.name).find(|known| *known == name)
 }
 
-/// Keeps the mutant active on this thread until it is dropped.
-pub(crate) struct Activated;
+/// Keeps a mutant active on this thread until it is dropped.
+pub(crate) struct ActiveMutant<S: Subject>(PhantomData<S>);
 
-impl Activated {
-    #[cfg_attr(not(feature = "mutants"), allow(unused_variables, reason = "there are none in this build"))]
-    pub(crate) fn new(name: Option<&str>) -> Activated {
-        #[cfg(feature = "mutants")]
-        {
-            macro_rules! activate {
-                ($($place:ident)*) => { $(
-                    let known = $place::mutants::Mutant::ALL.iter().copied();
-                    $place::mutants::Mutant::activate(known.into_iter().find(|it| Some(it.name()) == name));
-                )* };
-            }
-            activate!(synod_wal synod_replica synod_node synod_kv);
-        }
-        Activated
+impl<S: Subject> ActiveMutant<S> {
+    pub(crate) fn new(name: Option<&str>) -> Self {
+        activate::<S>(name);
+        ActiveMutant(PhantomData)
     }
 }
 
-impl Drop for Activated {
+impl<S: Subject> Drop for ActiveMutant<S> {
     fn drop(&mut self) {
-        if cfg!(feature = "mutants") {
-            std::mem::forget(Activated::new(None));
-        }
+        activate::<S>(None);
     }
+}
+
+fn activate<S: Subject>(name: Option<&str>) {
+    #[cfg(feature = "mutants")]
+    {
+        macro_rules! activate {
+            ($($layer:ident)*) => { $(
+                let mut known = $layer::mutants::Mutant::ALL.iter().copied();
+                $layer::mutants::Mutant::activate(known.find(|it| Some(it.name()) == name));
+            )* };
+        }
+        activate!(synod_wal synod_replica synod_node);
+    }
+    S::activate_mutant(name);
 }

@@ -6,7 +6,8 @@ use synod_node::{Beat, Envelope};
 use synod_replica::Packet;
 
 /// One line for a packet, without the bytes of snapshots.
-pub(crate) fn show_packet<M: Debug>(packet: &Packet<M>) -> String {
+#[must_use]
+pub fn show_packet<M: Debug>(packet: &Packet<M>) -> String {
     match packet {
         Packet::Protocol(message) => format!("{message:?}"),
         Packet::Chunk(chunk) => {
@@ -26,12 +27,14 @@ pub(crate) fn show_packet<M: Debug>(packet: &Packet<M>) -> String {
 }
 
 /// The first word of a message or record in words: its kind.
-pub(crate) fn kind_of(shown: &str) -> &str {
+#[must_use]
+pub fn kind_of(shown: &str) -> &str {
     shown.split([' ', '{', '(']).next().unwrap_or_default()
 }
 
 /// One line for a message between members.
-pub(crate) fn show_envelope<M: Debug>(envelope: &Envelope<M>) -> String {
+#[must_use]
+pub fn show_envelope<M: Debug>(envelope: &Envelope<M>) -> String {
     match envelope {
         Envelope::Packet(packet) => show_packet(packet),
         Envelope::Request(_, request) => format!("Request {{ {request:?} }}"),

@@ -10,9 +10,9 @@ use std::fmt::Write as _;
 use serde::{Deserialize, Serialize};
 
 use crate::family::Family;
-use crate::oracle::Violation;
-use crate::oracle::history::Judged;
+use crate::oracle::{Judged, Violation};
 use crate::shrink;
+use crate::subject::Subject;
 use crate::swarm::{RunOptions, RunOptionsError};
 use crate::world::{LIVENESS_ELECTIONS_MAX, Outcome, Recovery};
 
@@ -91,12 +91,13 @@ impl Failure {
     ///
     /// # Errors
     /// If the options are invalid.
-    pub fn of<F: Family>(
+    pub fn of<F: Family, S: Subject>(
+        config: &S::Config,
         seed: u64,
         wishes: &RunOptions,
         violation: &Violation,
     ) -> Result<Failure, RunOptionsError> {
-        let shrunk = shrink::shrink::<F>(seed, wishes, violation)?;
+        let shrunk = shrink::shrink::<F, S>(config, seed, wishes, violation)?;
         Ok(Failure {
             seed,
             property: violation.property.to_owned(),
@@ -175,7 +176,7 @@ impl Report {
     }
 
     /// Adds one seed.
-    pub fn add(&mut self, seed: u64, outcome: &Outcome, failure: Option<Failure>) {
+    pub fn add<S: Subject>(&mut self, seed: u64, outcome: &Outcome<S>, failure: Option<Failure>) {
         self.seeds.push(Seed { seed, hash: format!("{:016x}", outcome.hash) });
         self.simulated_seconds += outcome.simulated.as_secs_f64();
         self.progress_shares += outcome.progress;
@@ -282,7 +283,7 @@ impl Report {
         Ok(sum)
     }
 
-    /// The report as a readable table.
+    /// All figures as a table, and the failures.
     #[must_use]
     pub fn table(&self) -> String {
         let mut out = String::new();
@@ -320,6 +321,35 @@ impl Report {
         for (name, point) in self.crash_points.iter().filter(|(_, point)| point.cut > 0) {
             row(&format!("  {name}"), point.cut.to_string());
         }
+        out + &self.failures_text()
+    }
+
+    /// The main figures in a few lines, and the failures.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let count = |name: &str| self.counts.get(name).copied().unwrap_or_default();
+        let mut out = String::new();
+        let mut row = |name: &str, value: String| {
+            let _ = writeln!(out, "  {name:<12}{value}");
+        };
+        row("protocol", self.protocol.clone());
+        let (seeds, failed, seconds) = (self.seeds.len(), self.failures.len(), self.simulated_seconds);
+        row("seeds", format!("{seeds} run, {failed} failed, {seconds:.0} s simulated"));
+        let (sent, answered) = (count("operations"), count("operations answered"));
+        row("operations", format!("{sent} sent, {answered} answered"));
+        row("faults", format!("{} injected", self.faults.values().sum::<u64>()));
+        if count("recoveries") > 0 {
+            let worst = self.worst_recovery_elections;
+            row(
+                "recovery",
+                format!("{worst:.2} election timeouts at worst (limit {LIVENESS_ELECTIONS_MAX})"),
+            );
+        }
+        out + &self.failures_text()
+    }
+
+    fn failures_text(&self) -> String {
+        let mut out = String::new();
         for failure in &self.failures {
             let _ = writeln!(
                 out,

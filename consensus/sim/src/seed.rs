@@ -7,8 +7,9 @@ use synod_core::Time;
 
 use crate::disk::Coverage;
 use crate::family::Family;
-use crate::mutants::Activated;
+use crate::mutants::ActiveMutant;
 use crate::oracle::Violation;
+use crate::subject::Subject;
 use crate::swarm::{self, RunOptions, RunOptionsError};
 use crate::trace::Recorder;
 use crate::world::{Counts, Observer, Outcome, Recovery, World};
@@ -19,30 +20,32 @@ use crate::world::{Counts, Observer, Outcome, Recovery, World};
 ///
 /// # Errors
 /// If the options are invalid.
-pub fn run<F: Family>(
+pub fn run<F: Family, S: Subject>(
+    config: &S::Config,
     seed: u64,
     wishes: &RunOptions,
     recorder: Recorder,
-) -> Result<Outcome, RunOptionsError> {
-    run_observed::<F>(seed, wishes, recorder, None)
+) -> Result<Outcome<S>, RunOptionsError> {
+    run_observed::<F, S>(config, seed, wishes, recorder, None)
 }
 
 /// As [`run`], with an observer that sees the simulation after every event.
 ///
 /// # Errors
 /// If the options are invalid.
-pub fn run_observed<F: Family>(
+pub fn run_observed<F: Family, S: Subject>(
+    config: &S::Config,
     seed: u64,
     wishes: &RunOptions,
     recorder: Recorder,
-    observer: Option<Observer<F>>,
-) -> Result<Outcome, RunOptionsError> {
-    let plan = swarm::draw::<F>(seed, wishes)?;
+    observer: Option<Observer<F, S>>,
+) -> Result<Outcome<S>, RunOptionsError> {
+    let plan = swarm::draw::<F, S>(seed, wishes)?;
     let safety = plan.safety;
-    let _activated = Activated::new(plan.defect);
+    let _mutant = ActiveMutant::<S>::new(plan.defect);
     let recorded = recorder.clone();
     let result = catch_unwind(AssertUnwindSafe(|| {
-        let mut world = World::<F>::new(seed, plan, recorder);
+        let mut world = World::<F, S>::with_config(config, seed, plan, recorder);
         if let Some(observer) = observer {
             world.observe_with(observer);
         }

@@ -12,6 +12,7 @@ use synod_core::Time;
 use crate::family::Family;
 use crate::oracle::Violation;
 use crate::seed;
+use crate::subject::Subject;
 use crate::swarm::{self, RunOptions, RunOptionsError};
 use crate::trace::Recorder;
 
@@ -35,12 +36,13 @@ pub struct Shrunk {
 ///
 /// # Errors
 /// If the options are invalid.
-pub fn shrink<F: Family>(
+pub fn shrink<F: Family, S: Subject>(
+    config: &S::Config,
     seed: u64,
     wishes: &RunOptions,
     violation: &Violation,
 ) -> Result<Shrunk, RunOptionsError> {
-    let plan = swarm::draw::<F>(seed, wishes)?;
+    let plan = swarm::draw::<F, S>(seed, wishes)?;
     let mut best = Shrunk {
         wishes: RunOptions { nodes: Some(plan.nodes), faults: plan.faults, ..wishes.clone() },
         violation: violation.clone(),
@@ -49,17 +51,21 @@ pub fn shrink<F: Family>(
     };
     let mut runs = 0;
     // Requests the drawn kinds by name, so that a calmer seed still draws them.
-    if !attempt::<F>(seed, &mut best, &mut runs, |_| {})? {
+    if !attempt::<F, S>(config, seed, &mut best, &mut runs, |_| {})? {
         best.wishes = wishes.clone();
     }
     if violation.at < Time::ZERO + best.wishes.safety && violation.at > Time::ZERO {
         let seconds = violation.at.since(Time::ZERO).as_secs() + 1;
-        attempt::<F>(seed, &mut best, &mut runs, |wishes| wishes.safety = Duration::from_secs(seconds))?;
+        attempt::<F, S>(config, seed, &mut best, &mut runs, |wishes| {
+            wishes.safety = Duration::from_secs(seconds)
+        })?;
     }
     for kind in best.wishes.faults.kinds().collect::<Vec<_>>() {
-        attempt::<F>(seed, &mut best, &mut runs, |wishes| wishes.faults = wishes.faults.without(kind))?;
+        attempt::<F, S>(config, seed, &mut best, &mut runs, |wishes| {
+            wishes.faults = wishes.faults.without(kind)
+        })?;
     }
-    let mut kept: Vec<usize> = (0..swarm::draw::<F>(seed, &best.wishes)?.planned.len()).collect();
+    let mut kept: Vec<usize> = (0..swarm::draw::<F, S>(seed, &best.wishes)?.planned.len()).collect();
     let mut chunk = kept.len().div_ceil(2);
     while chunk > 0 && runs < RUNS_MAX {
         let mut at = 0;
@@ -71,7 +77,7 @@ pub fn shrink<F: Family>(
                 .map(|(_, n)| *n)
                 .collect();
             let tried = fewer.clone();
-            if attempt::<F>(seed, &mut best, &mut runs, |wishes| wishes.keep = Some(tried))? {
+            if attempt::<F, S>(config, seed, &mut best, &mut runs, |wishes| wishes.keep = Some(tried))? {
                 kept = fewer;
             } else {
                 at += chunk;
@@ -84,7 +90,8 @@ pub fn shrink<F: Family>(
 }
 
 /// Whether the same property is violated with changed options; if so, they become the best.
-fn attempt<F: Family>(
+fn attempt<F: Family, S: Subject>(
+    config: &S::Config,
     seed: u64,
     best: &mut Shrunk,
     runs: &mut u32,
@@ -96,7 +103,7 @@ fn attempt<F: Family>(
     *runs += 1;
     let mut wishes = best.wishes.clone();
     change(&mut wishes);
-    let outcome = seed::run::<F>(seed, &wishes, Recorder::default())?;
+    let outcome = seed::run::<F, S>(config, seed, &wishes, Recorder::default())?;
     match outcome.violation {
         Some(violation) if violation.property == best.violation.property => {
             best.violation = violation;

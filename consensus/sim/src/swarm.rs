@@ -7,14 +7,18 @@
 use std::time::Duration;
 
 use synod_core::{Described as _, NodeId, Order, Rng, Time};
+
 pub use synod_node::Detection;
 
-use crate::client::Workload;
 use crate::family::{Clocks, Family, Finality};
 use crate::faults::{Cue, FaultKind, FaultSet, Planned};
 use crate::mutants;
 use crate::network::{LinkOrder, Rates};
 use crate::schedule::{fault, schedule};
+use crate::subject::Subject;
+
+/// The number of request mixes that a seed draws from.
+pub const WORKLOADS: usize = 5;
 
 /// The options of a run.
 #[derive(Clone, Debug)]
@@ -81,8 +85,8 @@ pub struct Plan<O> {
     pub patience: Duration,
     /// The number of keys.
     pub keys: u64,
-    /// The mix of requests.
-    pub taste: Workload,
+    /// Which of the subject's request mixes the clients use: below [`WORKLOADS`], and 0 is a typical one.
+    pub workload: usize,
     /// Whether the first client keeps using the previous leader after an election, to find stale reads.
     pub loyal: bool,
     /// Whether two more clients use the new and the previous leader after every election (see
@@ -112,7 +116,7 @@ pub struct Plan<O> {
     pub unsynced_bytes_max: usize,
     /// The faults.
     pub planned: Vec<Planned>,
-    /// The mutant of log, replica or store ([`crate::mutants`]) that all replicas run with.
+    /// The mutant of log, replica, node or state machine ([`crate::mutants`]) that all replicas run with.
     pub defect: Option<&'static str>,
 }
 
@@ -164,7 +168,7 @@ pub enum RunOptionsError {
 ///
 /// # Errors
 /// If the options are invalid.
-pub fn draw<F: Family>(
+pub fn draw<F: Family, S: Subject>(
     seed: u64,
     wishes: &RunOptions,
 ) -> Result<Plan<<F::Protocol as synod_core::Protocol>::Options>, RunOptionsError> {
@@ -182,7 +186,7 @@ pub fn draw<F: Family>(
     let mut defect = None;
     for (name, value) in &wishes.options {
         if name == "mutant" && defect.is_none() {
-            defect = mutants::named(value);
+            defect = mutants::named::<S>(value);
             if defect.is_some() {
                 continue;
             }
@@ -274,7 +278,7 @@ pub fn draw<F: Family>(
         // until it steps down.
         patience: F::answer_within(&options) * [1, 2, 4, 4, 8][rng.below(5) as usize] / 2,
         keys: rng.between(1, 6),
-        taste: Workload::ALL[rng.below(Workload::ALL.len() as u64) as usize],
+        workload: rng.below(WORKLOADS as u64) as usize,
         loyal: rng.chance(0.5),
         passers: false,
         lurking: [0.0, 0.3, 0.6, 0.9][rng.below(4) as usize],
@@ -356,7 +360,7 @@ fn network(rng: &mut Rng, faults: FaultSet, election: Duration) -> Rates {
 ///
 /// # Errors
 /// If the protocol does not support the options.
-pub fn long_life<F: Family>(
+pub fn long_life<F: Family, S: Subject>(
     seed: u64,
     span: Duration,
     pace: Duration,
@@ -379,7 +383,7 @@ pub fn long_life<F: Family>(
         options: slow.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         ..RunOptions::default()
     };
-    let mut plan = draw::<F>(seed, &wishes)?;
+    let mut plan = draw::<F, S>(seed, &wishes)?;
     let for_short_runs =
         [FaultKind::Byzantine, FaultKind::Bandwidth, FaultKind::Growth, FaultKind::OlderRelease];
     plan.faults = for_short_runs.into_iter().fold(FaultSet::all(), FaultSet::without);
@@ -393,7 +397,7 @@ pub fn long_life<F: Family>(
     plan.drift_ppm = 200;
     plan.snapshot_every = 1000;
     plan.applies_max = 8192;
-    (plan.clients, plan.watchers, plan.keys, plan.taste) = (4, 1, 6, Workload::Usual);
+    (plan.clients, plan.watchers, plan.keys, plan.workload) = (4, 1, 6, 0);
     (plan.patience, plan.loyal, plan.passers) = (plan.election * 4, false, false);
     plan.think = Duration::from_secs(120);
     plan.operations_max = usize::MAX;

@@ -3,6 +3,7 @@
 use crate::family::Family;
 use crate::report::{Failure, Report};
 pub use crate::seed::{run, run_observed};
+use crate::subject::Subject;
 use crate::swarm::{RunOptions, RunOptionsError};
 use crate::trace::Recorder;
 use crate::world::Outcome;
@@ -22,17 +23,18 @@ pub enum GoOn {
 ///
 /// # Errors
 /// If the options are invalid.
-pub fn campaign<F: Family>(
+pub fn campaign<F: Family, S: Subject>(
+    config: &S::Config,
     seeds: impl Iterator<Item = u64>,
     wishes: &RunOptions,
-    mut watch: impl FnMut(u64, &Outcome) -> GoOn,
+    mut watch: impl FnMut(u64, &Outcome<S>) -> GoOn,
 ) -> Result<Report, RunOptionsError> {
     let mut report = Report::new(F::NAME, wishes);
     for seed in seeds {
-        let outcome = run::<F>(seed, wishes, Recorder::default())?;
+        let outcome = run::<F, S>(config, seed, wishes, Recorder::default())?;
         let go_on = watch(seed, &outcome);
         let failure = match &outcome.violation {
-            Some(violation) => Some(Failure::of::<F>(seed, wishes, violation)?),
+            Some(violation) => Some(Failure::of::<F, S>(config, seed, wishes, violation)?),
             None => None,
         };
         report.add(seed, &outcome, failure);

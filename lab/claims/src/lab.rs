@@ -10,14 +10,15 @@ use synod_check::history::ModelKind;
 use synod_check::ladder;
 use synod_check::verdict::{Level, Report};
 use synod_core::{Described as _, NodeId, Rng, Time};
-use synod_sim::client::{Ended, Record};
-use synod_sim::machine::{Answer, Said};
+use synod_simulate::store::{Ended, Record};
+use synod_simulate::store::{Answer, Said};
 use synod_sim::world::PlanOf;
 
 pub use synod_sim::family::Family;
 pub use synod_sim::faults::{FaultKind, FaultSet};
 pub use synod_sim::swarm::RunOptionsError;
-pub use synod_sim::world::{ReadLevel, World};
+pub use synod_sim::world::ReadLevel;
+pub use synod_simulate::store::World;
 
 /// At which level a client asks to read, as `synod-consistency` has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -213,7 +214,7 @@ impl Agenda {
 /// What the checker makes of these operations, with a register for each key.
 #[must_use]
 pub fn judge(name: &str, records: &[Record]) -> Report {
-    let history = synod_sim::oracle::history::build(name, records, &[], ModelKind::Register);
+    let history = synod_simulate::store::history::build(name, records, &[], ModelKind::Register);
     ladder::check(&history, &Budget { steps_max: 3_000_000, ..Budget::default() })
 }
 

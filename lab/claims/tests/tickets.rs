@@ -1,12 +1,9 @@
 //! The right ways to sell tickets never sell a seat twice under any fault; each wrong one does within a thousand seeds.
 
-#[path = "../../../cli/src/simulate/families/mod.rs"]
-mod families;
-
 use std::time::Duration;
 
-use families::{PaxosFamily, RaftFamily};
 use synod_claims::tickets::{self, ResaleCause, Show, Sold, Way, Weather};
+use synod_sim::families::{PaxosFamily, RaftFamily};
 
 fn sell(way: Way, seed: u64) -> Sold {
     let show =

@@ -255,7 +255,7 @@ impl Ledger {
     ///
     /// # Errors
     /// If no replica ever had that state.
-    pub fn stands(&self, node: NodeId, machine: &Audited) -> Result<(), Broken> {
+    pub fn stands<M>(&self, node: NodeId, machine: &Audited<M>) -> Result<(), Broken> {
         if self.judging == Judging::Sets {
             return match machine.doubled {
                 Some(id) => Err(("integrity", format!("{node:?} applies {id:?} for the second time"))),

@@ -11,22 +11,28 @@
 //! | durability | the ledger survives every crash: a command that was applied anywhere keeps its position for ever |
 //! | promises are kept | a replica's promises still hold after a crash, and whenever it makes another one: [`Family::forgot`](crate::family::Family::forgot) |
 //! | one leader per term, log matching, leader completeness | [`leaders`] (Raft, figure 3) |
-//! | the promised consistency level | [`history`]: the clients' records, verified by the checker |
-//! | (the same, as a file) | [`lines`] |
+//! | the promised consistency level | the clients' records: [`Subject::judge`](crate::subject::Subject::judge) |
 //! | membership | a removed member never returns, and is told; every member has an address of its own |
 //! | bounded memory | a member queues only so much for its disk |
 //! | a member catches up; a leader outlasts a short pause | the trials of [`world`](crate::world) |
 //! | termination | the liveness phase of [`world`](crate::world) |
 
-pub mod history;
 pub mod leaders;
 pub mod ledger;
-pub mod lines;
 
 use synod_core::Time;
 
 pub use leaders::Leaders;
 pub use ledger::Ledger;
+
+/// The result for a history that shows no violation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Judged {
+    /// The consistency level holds.
+    Holds,
+    /// The checker's budget was exhausted.
+    Unknown,
+}
 
 /// A violated property.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use synod_core::{CommandId, NodeId, Vector};
 use synod_node::{MemberReply, MemberRequest};
 
 use super::outside::Answered;
 use super::{Calling, Event, World};
-use crate::client::{Clients, Ended, Record};
+use crate::client::{Clients, Ended};
 use crate::family::{Family, Reads, Sessions};
-use crate::machine::{Answer, Ask, Said};
+use crate::machine::Auditable as _;
 use crate::oracle::ledger::Judging;
+use crate::subject::{RecordOf, ReplyOf, Route, Subject};
 use crate::trace::What;
 
 /// Two clients that become active after each election and send a few requests in a row: one writes to the new
@@ -29,7 +31,7 @@ const WRITES_MAX: u32 = 3;
 const READS_MAX: u32 = 8;
 
 impl ElectionClients {
-    pub(super) fn hired(clients: &mut Clients) -> ElectionClients {
+    pub(super) fn hired<S: Subject>(clients: &mut Clients<S>) -> ElectionClients {
         ElectionClients { places: Some((clients.hire(NodeId(1)), clients.hire(NodeId(1)))), left: (0, 0) }
     }
 
@@ -38,7 +40,7 @@ impl ElectionClients {
     }
 }
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// Activates them after an election.
     pub(super) fn let_pass(&mut self) {
         let Some((writer, reader)) = self.passers.places.filter(|_| self.deposed.is_some()) else { return };
@@ -56,7 +58,7 @@ impl<F: Family> World<F> {
     }
 
     /// The replica and the request of one of these clients; `None` when it is done.
-    fn in_passing(&mut self, client: usize) -> Option<(NodeId, Ask)> {
+    fn in_passing(&mut self, client: usize) -> Option<(NodeId, S::Ask)> {
         let (writer, _) = self.passers.places?;
         let (left, node) = if client == writer {
             (&mut self.passers.left.0, self.elected.map(|(_, node, _)| node))
@@ -64,7 +66,8 @@ impl<F: Family> World<F> {
             (&mut self.passers.left.1, self.deposed)
         };
         *left = left.checked_sub(1)?;
-        let ask = if client == writer { self.clients.write() } else { self.clients.read() };
+        let rng = &mut self.clients.rng;
+        let ask = if client == writer { self.subject.write(rng) } else { self.subject.read(rng) };
         Some((node?, ask))
     }
 
@@ -92,7 +95,7 @@ impl<F: Family> World<F> {
         let (node, ask) = match self.calling {
             Calling::Probing => {
                 self.clients.clients[client].node = candidates[0];
-                (candidates[0], self.clients.probe())
+                (candidates[0], self.subject.probe(&mut self.clients.rng))
             }
             _ if self.passers.has(client) => match self.in_passing(client) {
                 Some((node, ask)) if candidates.contains(&node) => {
@@ -104,9 +107,9 @@ impl<F: Family> World<F> {
             _ => match self.deposed.filter(|node| self.is_loyal(client) && candidates.contains(node)) {
                 Some(node) => {
                     self.clients.clients[client].node = node;
-                    (node, Ask::Get { key: self.clients.draw(self.plan.keys) })
+                    (node, self.subject.read(&mut self.clients.rng))
                 }
-                None => self.clients.choose(client, &candidates),
+                None => self.clients.choose(&mut self.subject, client, &candidates),
             },
         };
         if !self.is_open(node) || self.paused(node).is_some() && self.calling == Calling::Probing {
@@ -134,12 +137,12 @@ impl<F: Family> World<F> {
 
     /// What a replica has applied, without a total order.
     pub(super) fn vector_of(&self, id: NodeId) -> Option<&Vector> {
-        self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().store.vector()
+        self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().inner.vector()
     }
 
-    pub(super) fn ask(&mut self, client: usize, id: NodeId, ask: Ask) {
+    pub(super) fn ask(&mut self, client: usize, id: NodeId, ask: S::Ask) {
         let now = self.now;
-        let turn = self.clients.begin(client, now, id, ask);
+        let turn = self.clients.begin(client, now, id, ask.clone());
         self.recorder.note(now, Some(id), || What::Client(format!("client {client} asks {ask:?}")));
         let give_up = Event::GiveUp { client, turn };
         let patience = if self.is_loyal(client) || self.passers.has(client) {
@@ -161,42 +164,40 @@ impl<F: Family> World<F> {
     }
 
     /// A request arrives at the process, if that has not restarted since.
-    pub(super) fn reach(&mut self, id: NodeId, life: u64, ticket: (usize, u64), ask: Ask) {
+    pub(super) fn reach(&mut self, id: NodeId, life: u64, ticket: (usize, u64), ask: S::Ask) {
         let node = self.node(id);
         if node.life != life || node.running.is_none() {
             return;
         }
-        match ask {
-            Ask::Get { .. } if F::READS == Reads::Fenced => {
-                self.with(id, |member, _| member.read(Some(ticket)))
-            }
-            Ask::Get { .. } => self.serve(id, ticket),
-            Ask::KeepAlive { id: lease } => {
+        match S::route(&ask) {
+            Route::Read if F::READS == Reads::Fenced => self.with(id, |member, _| member.read(Some(ticket))),
+            Route::Read => self.serve(id, ticket),
+            Route::Renewal(lease) => {
                 self.with(id, |member, now| member.request(now, MemberRequest::Renew(lease), Some(ticket)));
             }
-            _ => self.propose(id, ask, Some(ticket)),
+            Route::Command(payload) => self.propose(id, payload, Some(ticket)),
         }
     }
 
     /// Gives a command to a running member.
-    pub(super) fn propose(&mut self, id: NodeId, ask: Ask, ticket: super::outside::Ticket) {
+    pub(super) fn propose(&mut self, id: NodeId, payload: Bytes, ticket: super::outside::Ticket) {
         let command = CommandId { origin: id, number: self.node(id).commands + 1 };
         let seen = self.vector_of(id).cloned();
-        self.with(id, |member, now| member.propose(now, ask.payload(), (ticket, Some(command))));
+        self.with(id, |member, now| member.propose(now, payload, (ticket, Some(command))));
         if let Some(seen) = seen {
             self.ledger.submitted_after(command, &seen);
         }
     }
 
-    /// Serves a read from the present state.
+    /// Serves a read, or a confirmed renewal, from the present state.
     pub(super) fn serve(&mut self, id: NodeId, (client, turn): (usize, u64)) {
-        let Some(Ask::Get { key }) = self.clients.waiting(client, turn) else { return };
+        let Some(ask) = self.clients.waiting(client, turn) else { return };
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
-        self.ended(client, Ended::Said(running.replica().machine().get(key)));
+        self.ended(client, Ended::Said(S::serve(&running.replica().machine().inner, ask)));
     }
 
     /// Passes a member's answer to its client, if that still waits.
-    pub(super) fn answer(&mut self, id: NodeId, answered: Answered) {
+    pub(super) fn answer(&mut self, id: NodeId, answered: Answered<ReplyOf<S>>) {
         let (ticket, ended) = match answered {
             Answered::Written(ticket, command, Ok(said)) => {
                 command.into_iter().for_each(|command| self.ledger.acknowledge(command));
@@ -212,10 +213,8 @@ impl<F: Family> World<F> {
                 self.counts.changes_granted += u64::from(outcome == Ok(MemberReply::Changed));
                 return self.recorder.note(self.now, Some(id), || What::Note(format!("answers {outcome:?}")));
             }
-            Answered::Responded(ticket, Ok(MemberReply::Lives { .. })) => {
-                let Some(running) = &self.node(id).running else { return };
-                let revision = running.replica().machine().store.revision();
-                (ticket, Ended::Said(Said { revision, answer: Answer::Done }))
+            Answered::Responded(Some(ticket), Ok(MemberReply::Lives { .. })) => {
+                return self.serve(id, ticket);
             }
             Answered::Responded(ticket, Ok(_)) => (ticket, Ended::Refused),
             Answered::Responded(ticket, Err(_)) => (ticket, Ended::Unknown),
@@ -227,7 +226,7 @@ impl<F: Family> World<F> {
         }
     }
 
-    pub(super) fn ended(&mut self, client: usize, ended: Ended) {
+    pub(super) fn ended(&mut self, client: usize, ended: Ended<ReplyOf<S>>) {
         let node = self.clients.clients[client].node;
         if matches!(ended, Ended::Said(_))
             && node.0 > 0
@@ -244,22 +243,25 @@ impl<F: Family> World<F> {
     }
 
     /// Handles the end of an operation: checks its reply, and schedules the client's next one.
-    pub(super) fn after(&mut self, client: usize, record: Record) {
+    pub(super) fn after(&mut self, client: usize, record: RecordOf<S>) {
         self.recorder.note(self.now, Some(record.node), || {
             What::Client(format!("client {client} hears {:?} to {:?}", record.ended, record.ask))
         });
-        if let Ended::Said(said) = record.ended {
-            self.stir(said.revision as u64);
-            if self.ledger.judging() == Judging::Places && said.revision < record.floor {
+        self.subject.completed(client, &record);
+        self.poll_subject();
+        if let Ended::Said(reply) = &record.ended {
+            let position = S::position(reply);
+            self.stir(position as u64);
+            if self.ledger.judging() == Judging::Places && position < record.floor {
                 self.broken((
                     "monotonic revisions",
                     format!(
                         "client {client} is answered revision {} by {:?}, when {} was answered before it asked",
-                        said.revision, record.node, record.floor
+                        position, record.node, record.floor
                     ),
                 ));
             }
-            self.lease_promised(&record);
+
             if self.calling == Calling::Probing && self.probes.get(&client) == Some(&record.node) {
                 self.probed.push(record.node);
             }

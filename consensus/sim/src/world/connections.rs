@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_core::Level;
-use synod_core::{NodeId, Time};
+use synod_core::{Level, NodeId, Time};
 use synod_node::{Greeting, KnownPeers, LinkEvent, Rejection};
 
 use super::{Event, Waits, World, turn_after_pause};
 use crate::family::Family;
 use crate::faults::FaultKind;
+use crate::subject::Subject;
 use crate::swarm::Changes;
 use crate::trace::What;
 
@@ -58,7 +58,7 @@ enum Stage {
     },
 }
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     fn connection(&mut self, from: NodeId, to: NodeId) -> Option<&mut Connection> {
         self.nodes.get_mut(from.0 as usize - 1)?.running.as_mut()?.connections.get_mut(&to)
     }

@@ -10,12 +10,13 @@ use super::{Event, Worker, World};
 use crate::family::Family;
 use crate::faults::Cue;
 use crate::machine::mix;
+use crate::subject::Subject;
 use crate::trace::What;
 
 /// The idle time after which the log writes a mark.
 const MARK_AFTER: Duration = Duration::from_millis(20);
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn start_workers(&mut self, id: NodeId) {
         let (disk_min, disk_max) = self.plan.disk;
         let now = self.now;

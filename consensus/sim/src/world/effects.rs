@@ -11,7 +11,9 @@ use super::outside::Reported;
 use super::{World, foresight};
 use crate::family::{Family, Finality};
 use crate::faults::{Cue, Side};
+use crate::machine::Auditable as _;
 use crate::machine::{Applied, mix};
+use crate::subject::Subject;
 use crate::trace::What;
 
 /// The writes that may wait for a disk beyond what a member's limit allows: those that its own timers cause.
@@ -19,7 +21,7 @@ const QUEUE_SLACK: usize = 64;
 /// The least that a member counts for each of them.
 const WRITE_BYTES_MIN: usize = 256;
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn flush(&mut self, id: NodeId) {
         self.flush_and_judge(id, false);
     }
@@ -97,8 +99,15 @@ impl<F: Family> World<F> {
                 self.broken(broken);
                 break;
             }
-            self.lease_ended(id, applied.id);
+            if let Some(running) = &self.nodes[id.0 as usize - 1].running
+                && let Err(broken) =
+                    self.subject.applied(self.now, id, applied.id, &running.replica().machine().inner)
+            {
+                self.broken(broken);
+            }
         }
+        // After the ledger, so that a disagreement is not blamed on the state machine.
+        self.poll_subject();
         self.observe_pasts(id, &trail);
         let applied = !trail.is_empty();
         trail.clear();
@@ -133,6 +142,13 @@ impl<F: Family> World<F> {
         self.look_ahead(id);
     }
 
+    /// Reports a violation that the subject's state machines have found.
+    pub(super) fn poll_subject(&mut self) {
+        if let Some(broken) = self.subject.violation() {
+            self.broken(broken);
+        }
+    }
+
     /// Checks that a replica's state, from applied commands, a peer's snapshot or its own disk, is one that
     /// some correct replica has had or will reach. The ledger only holds what correct replicas applied: a liar
     /// may be the first to learn of a decision, and restart from a snapshot after it before the others have
@@ -159,7 +175,7 @@ impl<F: Family> World<F> {
                 format!("{id:?} applies what was written at {clock}, though all from {floor} on is settled");
             return self.broken(("convergence", what));
         }
-        let Some(vector) = running.replica().machine().store.vector() else { return };
+        let Some(vector) = running.replica().machine().inner.vector() else { return };
         if !vector.dominates(&node.shown) {
             let what = format!("{id:?} goes back from {:?} to {vector:?}", node.shown);
             return self.broken(("monotonic revisions", what));
@@ -236,7 +252,7 @@ impl<F: Family> World<F> {
                 Reported::Expiring(command, lease) => {
                     let text = || What::Note(format!("lease {lease} is over: {command:?} revokes it"));
                     self.recorder.note(now, Some(id), text);
-                    self.expiries.insert(command, lease);
+                    self.subject.expiring(command, lease);
                 }
                 Reported::Configured(at, members) => {
                     self.stir(at.0);

@@ -17,6 +17,7 @@ use synod_core::{Index, Members, NodeId, Role};
 
 use super::World;
 use crate::family::{Family, LogEntry};
+use crate::subject::Subject;
 
 /// The number of checks after an election or a configuration change: later decisions build on these.
 pub(super) const LOOKS_MAX: u32 = 6;
@@ -62,7 +63,7 @@ impl Standing {
     }
 }
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// Runs the check if this replica leads and has decided more since the last one.
     pub(super) fn look_ahead(&mut self, leader: NodeId) {
         let (seen, left) = self.looked;

@@ -7,10 +7,12 @@ use synod_core::{CommandId, NodeId, Rng, Role, Time};
 use super::{Calling, Event, Health, World};
 use crate::disk::{Loss, SimDisk};
 use crate::family::Family;
+use crate::machine::Auditable as _;
 use crate::oracle::Violation;
 use crate::partition::Shape;
+use crate::subject::{Route, Subject};
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// The simulated time.
     #[must_use]
     pub fn now(&self) -> Time {
@@ -66,7 +68,7 @@ impl<F: Family> World<F> {
 
     /// Runs the liveness phase and all checks: the second half of [`World::run`].
     #[must_use]
-    pub fn judge(self) -> super::Outcome {
+    pub fn judge(self) -> super::Outcome<S> {
         self.conclude()
     }
 
@@ -148,10 +150,10 @@ impl<F: Family> World<F> {
         self.vector_of(id)
     }
 
-    /// A digest of a replica's keys and values.
+    /// A digest of a replica's contents.
     #[must_use]
     pub fn contents(&self, id: NodeId) -> Option<u64> {
-        Some(self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().contents())
+        Some(self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().inner.contents_digest())
     }
 
     /// The number of commands that a running replica has applied.
@@ -171,7 +173,8 @@ impl<F: Family> World<F> {
         if self.node(id).running.is_none() {
             return;
         }
-        let ask = self.clients.probe();
-        self.propose(id, ask, None);
+        if let Route::Command(payload) = S::route(&self.subject.probe(&mut self.clients.rng)) {
+            self.propose(id, payload, None);
+        }
     }
 }

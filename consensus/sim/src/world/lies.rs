@@ -7,8 +7,9 @@ use synod_replica::Packet;
 use super::{MessageOf, World};
 use crate::byzantine::{Lie, LieFrequency};
 use crate::family::Family;
+use crate::subject::Subject;
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// Sends the packets that a liar makes of a packet.
     pub(super) fn send_lies(&mut self, from: NodeId, to: NodeId, packet: Packet<MessageOf<F>>) {
         let memory = self.memories.entry(from).or_default();

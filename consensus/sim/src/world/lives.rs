@@ -1,24 +1,23 @@
 //! The lives of a replica: its starts from what its disk holds, its crashes, and its end for good.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use synod_core::Level;
-use synod_core::{Config, Members, NodeId, Order, Time};
-use synod_kv::op::MemberAttributes;
+use synod_core::{Config, Level, MemberAttributes, Members, NodeId, Time};
 use synod_node::{Detection, Settings};
 use synod_replica::{CompactionPolicy, Halt, Limits, TransferLimits};
 
 use super::node::{End, Health, Member, Running};
 use super::outside::Effects;
 use super::storage::{Noted, Storage};
-use super::{Event, World};
+use super::{Event, FrozenOf, World};
 use crate::client::Ended;
 use crate::disk::Loss;
 use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::machine::Audited;
 use crate::oracle::ledger::Judging;
+use crate::subject::{Start, Subject};
 use crate::trace::{Lasts, What};
 
 /// Small, so that logs often start new segments.
@@ -31,7 +30,7 @@ const NARROW_CHUNK_BYTES: usize = 2 << 10;
 /// The number of versions that lagging watchers catch up with in each flush.
 const BACKGROUND_BUDGET: usize = 8;
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// The server's settings, in proportion to the run's timing and with limits that runs often reach.
     fn settings(&self, id: NodeId) -> Settings {
         let (plan, node) = (&self.plan, &self.nodes[id.0 as usize - 1]);
@@ -72,12 +71,13 @@ impl<F: Family> World<F> {
         let config = Config { id, members, seed, options: self.plan.options.clone() };
         let settings = self.settings(id);
         let ballast = if self.plan.faults.has(FaultKind::Bandwidth) { BALLAST_BYTES } else { 0 };
-        let node = self.node(id);
+        let node = &mut self.nodes[id.0 as usize - 1];
         if node.running.is_some() || node.held_down || node.health != Health::Fine {
             return;
         }
         node.life += 1;
-        let found = match Storage::<F::Protocol>::open(&node.disk, id, SEGMENT_BYTES, node.noted) {
+        let found = match Storage::<F::Protocol, FrozenOf<S>>::open(&node.disk, id, SEGMENT_BYTES, node.noted)
+        {
             Ok(found) => found,
             Err(synod_wal::LogError::NoSpace { .. }) => {
                 let again = now + self.plan.election / 4;
@@ -128,19 +128,13 @@ impl<F: Family> World<F> {
         let records = found.recovered.records.len();
         let from = found.recovered.snapshot.as_ref().map(|snapshot| snapshot.at);
         let known = found.recovered.applied;
-        let mut machine = match judging {
-            Judging::Places => Audited::default(),
-            Judging::Sets if F::ORDER == Order::Causal => Audited::convergent(id),
-            Judging::Sets => Audited::with_memory(),
-        };
-        (machine.is_older, machine.ballast) = (node.level < Level::CURRENT, ballast);
-        if seed.is_multiple_of(4) {
-            // Few keys are enough for a deletion in steps. Members that differ in this must still agree.
-            machine.store.limit_keys_at_once((seed >> 8) as usize % 3);
-        }
+        let start = Start { node: id, seed, is_older: node.level < Level::CURRENT };
+        let mut machine = Audited::new(self.subject.machine(start));
+        machine.ballast = ballast;
+        machine.seen = (judging == Judging::Sets).then(BTreeSet::new);
         let (peers, host) = (node.known.clone(), Effects::default());
         let member =
-            match Member::<F>::open(config, settings, peers, found.recovered, machine, host, || now_own) {
+            match Member::<F, S>::open(config, settings, peers, found.recovered, machine, host, || now_own) {
                 Ok(member) => member,
                 Err(halt) => return self.halted(id, &halt),
             };
@@ -186,6 +180,7 @@ impl<F: Family> World<F> {
 
     /// A member's state machine cannot follow its log.
     pub(super) fn halted(&mut self, id: NodeId, halt: &Halt) {
+        self.poll_subject();
         let (node, error) = (self.node(id), halt.to_string());
         let is_unknown = match halt {
             Halt::UnknownCommand { .. } => true,

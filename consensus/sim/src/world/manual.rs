@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, VecDeque};
 use synod_core::{Index, NodeId, Role, Time};
 
 use super::World;
-use crate::client::Record;
 use crate::family::Family;
-use crate::machine::{Ask, Way};
+use crate::machine::Auditable as _;
+use crate::subject::{RecordOf, Route, Subject};
 
 /// What a read must see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,18 +25,23 @@ pub enum ReadLevel {
 }
 
 /// All manual clients.
-#[derive(Default)]
-pub(super) struct ManualClients {
+pub(super) struct ManualClients<S: Subject> {
     /// The last position that each has seen, by its index among the clients.
     seen: BTreeMap<usize, Index>,
-    heard: VecDeque<(usize, Record)>,
+    heard: VecDeque<(usize, RecordOf<S>)>,
     /// Reads that wait until their replica has applied what their client has seen.
     following: Vec<(NodeId, usize, u64)>,
 }
 
-impl ManualClients {
+impl<S: Subject> Default for ManualClients<S> {
+    fn default() -> Self {
+        ManualClients { seen: BTreeMap::new(), heard: VecDeque::new(), following: Vec::new() }
+    }
+}
+
+impl<S: Subject> ManualClients<S> {
     /// Handles the end of an operation; returns whether it was a manual client's.
-    pub(super) fn hear(&mut self, client: usize, record: Record) -> bool {
+    pub(super) fn hear(&mut self, client: usize, record: RecordOf<S>) -> bool {
         let is_manual = self.seen.contains_key(&client);
         if is_manual {
             self.heard.push_back((client, record));
@@ -45,7 +50,7 @@ impl ManualClients {
     }
 }
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// Adds a manual client; returns its index among the clients.
     pub fn invite(&mut self) -> usize {
         let client = self.clients.hire(NodeId(1));
@@ -64,12 +69,12 @@ impl<F: Family> World<F> {
 
     /// Sends a request to a replica. Returns false if that refuses connections, or if the client's last request
     /// is still open.
-    pub fn visit(&mut self, client: usize, id: NodeId, ask: Ask, sees: ReadLevel) -> bool {
+    pub fn visit(&mut self, client: usize, id: NodeId, ask: S::Ask, sees: ReadLevel) -> bool {
         if self.clients.clients[client].open.is_some() || !self.is_open(id) {
             return false;
         }
         self.clients.clients[client].node = id;
-        if sees == ReadLevel::Linearizable || ask.way() == Way::Log {
+        if sees == ReadLevel::Linearizable || S::route(&ask) != Route::Read {
             self.ask(client, id, ask);
             return true;
         }
@@ -92,7 +97,7 @@ impl<F: Family> World<F> {
     /// Whether a replica has applied everything that a client has seen.
     fn has_come_to(&self, id: NodeId, client: usize) -> bool {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return false };
-        match running.replica().machine().store.vector() {
+        match running.replica().machine().inner.vector() {
             Some(vector) => vector.dominates(&self.clients.clients[client].token),
             None => running.replica().applied() >= self.manual.seen[&client],
         }
@@ -128,7 +133,7 @@ impl<F: Family> World<F> {
     }
 
     /// Runs the simulation until a manual client gets a reply, at most until `end`.
-    pub fn listen(&mut self, end: Time) -> Option<(usize, Record)> {
+    pub fn listen(&mut self, end: Time) -> Option<(usize, RecordOf<S>)> {
         while self.manual.heard.is_empty() && self.violation.is_none() {
             let Some((at, event)) = self.events.pop(end) else { break };
             self.now = at.max(self.now);
@@ -152,7 +157,7 @@ impl<F: Family> World<F> {
 
     /// All operations so far.
     #[must_use]
-    pub fn records(&self) -> &[Record] {
+    pub fn records(&self) -> &[RecordOf<S>] {
         &self.clients.records
     }
 

@@ -5,7 +5,7 @@
 //! from one seed, so that leaving a fault out changes the others as little as possible. The digest over all
 //! events ([`World::trace_hash`]) identifies a run.
 //!
-//! Node, replica, log, recovery and store are the production code; the machines around them are simulated.
+//! Node, replica, log, recovery and state machine are the production code; the machines around them are simulated.
 
 mod callers;
 mod connections;
@@ -26,48 +26,49 @@ mod quorums;
 mod releases;
 mod requests;
 mod sending;
-mod services;
+
 mod showing;
 mod stills;
 mod storage;
 mod trials;
+mod watchers;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::Level;
-use synod_core::{CommandId, Index, Members, NodeId, Order, Protocol, Rng, Time, Vector};
+use synod_core::{Index, Level, Members, NodeId, Order, Protocol, Rng, Time, Vector};
 use synod_node::{Envelope, KnownPeers};
 
 use crate::byzantine::{Memory, SharedInbox};
-use crate::client::{Clients, Roaming, Vocabulary};
+use crate::client::{Clients, Roaming};
 use crate::disk::{Coverage, Loss, SimDisk};
 use crate::family::{Family, Finality, Sessions};
 use crate::faults::FaultKind;
-use crate::machine::{Applied, Ask, mix};
+use crate::machine::{Applied, mix};
 use crate::network::Network;
 use crate::oracle::ledger::{Broken, Judging};
 use crate::oracle::{Leaders, Ledger, Violation};
+use crate::subject::Subject;
 use crate::swarm::Plan;
 use crate::trace::{Lasts, Links, Recorder, What};
-use crate::watcher::{WatchRecord, Watcher};
 use events::Events;
 pub use manual::ReadLevel;
 use node::{Clock, End, Health, Joined, Member, Node};
 pub use operator::Operator;
 use outside::Effects;
 pub use phases::{LIVENESS_ELECTIONS_MAX, Outcome, Recovery};
-pub use stills::Observer;
-pub(crate) use stills::{Logs, Still, UnderWay};
+pub use stills::{Logs, Observer, Still, UnderWay};
+
 pub use storage::CLUSTER;
 use storage::{DurableLog, Noted};
 
 /// The plan type of a protocol.
 pub type PlanOf<F> = Plan<<<F as Family>::Protocol as Protocol>::Options>;
+type FrozenOf<S> = <<S as Subject>::Machine as synod_core::Machine>::Frozen;
 type MessageOf<F> = <<F as Family>::Protocol as Protocol>::Message;
 
-enum Event<F: Family> {
+enum Event<F: Family, S: Subject> {
     Arrive { flight: u64, from: NodeId, to: NodeId, body: Body<MessageOf<F>> },
     Wake { node: NodeId, life: u64 },
     LogDone { node: NodeId, life: u64 },
@@ -80,7 +81,7 @@ enum Event<F: Family> {
     Start { node: NodeId },
     Call { client: usize },
     GiveUp { client: usize, turn: u64 },
-    Reaches { node: NodeId, life: u64, client: usize, turn: u64, ask: Ask },
+    Reaches { node: NodeId, life: u64, client: usize, turn: u64, ask: S::Ask },
     Fault(usize),
     Strike { number: usize, node: NodeId },
     Operator,
@@ -131,24 +132,21 @@ pub struct Counts {
 }
 
 /// A simulated cluster.
-pub struct World<F: Family> {
+pub struct World<F: Family, S: Subject> {
     plan: PlanOf<F>,
     now: Time,
-    events: Events<Event<F>>,
-    nodes: Vec<Node<F>>,
+    events: Events<Event<F, S>>,
+    nodes: Vec<Node<F, S>>,
     network: Network,
     /// The time that a byte takes to leave, of messages and of snapshot chunks.
     byte_takes: [Duration; 2],
     /// The number of attempts to connect.
     attempts: u64,
     membership: requests::Membership,
-    clients: Clients,
-    watchers: Vec<Watcher>,
-    heard: Vec<WatchRecord>,
-    /// The terms that clients with leases were promised.
-    lease_terms: BTreeMap<i64, services::LeaseTerm>,
-    /// Revocations that a lessor proposed.
-    expiries: BTreeMap<CommandId, i64>,
+    subject: S,
+    clients: Clients<S>,
+    /// The connection of each watcher: the replica and its incarnation.
+    watchers: Vec<Option<(NodeId, u64)>>,
     ledger: Ledger,
     leaders: Leaders,
     rng: Rng,
@@ -156,7 +154,7 @@ pub struct World<F: Family> {
     byzantine_rng: Rng,
     memories: BTreeMap<NodeId, Memory<MessageOf<F>>>,
     heard_by_liars: SharedInbox<MessageOf<F>>,
-    effects: Effects<F::Protocol>,
+    effects: Effects<F::Protocol, S::Machine>,
     trail: Vec<Applied>,
     recorder: Recorder,
     hash: u64,
@@ -189,9 +187,9 @@ pub struct World<F: Family> {
     fallen_apart: Vec<(usize, Duration, Links)>,
     /// The number of packets sent of each kind.
     kinds_sent: sending::Kinds,
-    manual: manual::ManualClients,
+    manual: manual::ManualClients<S>,
     /// Sees every event, and changes none.
-    observer: Option<Observer<F>>,
+    observer: Option<Observer<F, S>>,
 }
 
 /// Whether clients begin new operations.
@@ -203,26 +201,27 @@ enum Calling {
     Probing,
 }
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject<Config = ()>> World<F, S> {
     /// Creates a simulation at time zero.
     #[must_use]
-    pub fn new(seed: u64, plan: PlanOf<F>, recorder: Recorder) -> World<F> {
+    pub fn new(seed: u64, plan: PlanOf<F>, recorder: Recorder) -> Self {
+        World::with_config(&(), seed, plan, recorder)
+    }
+}
+
+impl<F: Family, S: Subject> World<F, S> {
+    /// Creates a simulation at time zero, of a subject that needs a configuration.
+    #[must_use]
+    pub fn with_config(config: &S::Config, seed: u64, plan: PlanOf<F>, recorder: Recorder) -> Self {
         let mut rng = Rng::new(seed);
         let network = Network::new(plan.rates, rng.fork());
         let judging = match (F::ORDER, F::finality(&plan.options)) {
             (Order::Total, Finality::Certain) => Judging::Places,
             _ => Judging::Sets,
         };
-        let mut clients = Clients::new(plan.clients, plan.keys, rng.fork());
-        clients.taste = plan.taste;
-        if judging == Judging::Sets {
-            clients.vocabulary = Vocabulary::Registers;
-        }
-        if F::ORDER == Order::Causal {
-            clients.vocabulary = Vocabulary::Causal;
-            if F::sessions(&plan.options) == Sessions::Forgotten {
-                clients.roaming = Roaming::AsSomebodyElse;
-            }
+        let mut clients = Clients::new(plan.clients, rng.fork());
+        if F::ORDER == Order::Causal && F::sessions(&plan.options) == Sessions::Forgotten {
+            clients.roaming = Roaming::AsSomebodyElse;
         }
         let chunk_byte_takes = match plan.faults.has(FaultKind::Bandwidth) {
             true => plan.election * trials::SNAPSHOT_ELECTIONS / lives::BALLAST_BYTES as u32,
@@ -238,9 +237,7 @@ impl<F: Family> World<F> {
             membership: requests::Membership::founded_by(plan.nodes),
             clients,
             watchers: Vec::new(),
-            heard: Vec::new(),
-            lease_terms: BTreeMap::new(),
-            expiries: BTreeMap::new(),
+            subject: S::new::<F>(config, &plan),
             ledger: Ledger::new(judging),
             leaders: Leaders::default(),
             disk_rng: rng.fork(),
@@ -290,9 +287,9 @@ impl<F: Family> World<F> {
         if judging == Judging::Places && world.plan.passers {
             world.passers = callers::ElectionClients::hired(&mut world.clients);
         }
-        if judging == Judging::Places {
+        if judging == Judging::Places && world.subject.watchers().is_some() {
             for watcher in 0..world.plan.watchers {
-                world.watchers.push(Watcher { connection: None, next: 0 });
+                world.watchers.push(None);
                 world.events.push(Time(2_000_000), Event::Watch { watcher });
             }
         }
@@ -349,7 +346,7 @@ impl<F: Family> World<F> {
         });
     }
 
-    fn node(&mut self, id: NodeId) -> &mut Node<F> {
+    fn node(&mut self, id: NodeId) -> &mut Node<F, S> {
         &mut self.nodes[id.0 as usize - 1]
     }
 
@@ -384,7 +381,7 @@ impl<F: Family> World<F> {
         self.now = self.now.max(end);
     }
 
-    fn happen(&mut self, event: Event<F>) {
+    fn happen(&mut self, event: Event<F, S>) {
         match event {
             Event::Arrive { flight, from, to, body } => self.arrive(flight, from, to, body),
             Event::Wake { node, life } => self.wake(node, life),
@@ -407,7 +404,7 @@ impl<F: Family> World<F> {
     }
 
     /// Passes an input to a running member and flushes it.
-    fn with(&mut self, id: NodeId, input: impl FnOnce(&mut Member<F>, Time)) {
+    fn with(&mut self, id: NodeId, input: impl FnOnce(&mut Member<F, S>, Time)) {
         let now = self.now;
         let node = self.node(id);
         let own = node.clock.shows(now);

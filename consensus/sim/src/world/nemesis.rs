@@ -11,6 +11,7 @@ use crate::family::Family;
 use crate::faults::{Cue, Fault, FaultKind, Target, Until};
 use crate::network::NODES_MAX;
 use crate::partition::Shape;
+use crate::subject::Subject;
 use crate::trace::{Lasts, Links, What};
 
 /// The end of a temporary fault; void if all faults were healed in between.
@@ -46,7 +47,7 @@ const STRIKES_MAX: usize = 2;
 /// The largest number of voters.
 pub(super) const VOTERS_MAX: usize = 7;
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     fn resolve(&self, target: Target) -> Option<NodeId> {
         let draw = match target {
             Target::Node(node) => return Some(node),

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use synod_core::Level;
-use synod_core::{Index, NodeId, Role, Time};
+use synod_core::{Index, Level, NodeId, Role, Time};
 use synod_node::KnownPeers;
 use synod_replica::Replica;
 
+use super::FrozenOf;
 use super::connections::Connection;
 use super::foresight::Standing;
 use super::outside::Effects;
@@ -16,11 +16,12 @@ use crate::disk::{Loss, SimDisk};
 use crate::family::{Family, Promise};
 use crate::faults::{Packets, Side};
 use crate::machine::Audited;
+use crate::subject::Subject;
 
 /// A simulated machine.
-pub(crate) struct Node<F: Family> {
+pub(crate) struct Node<F: Family, S: Subject> {
     pub(crate) id: NodeId,
-    pub(crate) running: Option<Running<F>>,
+    pub(crate) running: Option<Running<F, S>>,
     pub(crate) disk: SimDisk,
     /// The incarnation: events of earlier ones are ignored.
     pub(crate) life: u64,
@@ -68,7 +69,7 @@ pub(crate) struct Node<F: Family> {
     pub(crate) promised: VecDeque<Promise>,
 }
 
-impl<F: Family> Node<F> {
+impl<F: Family, S: Subject> Node<F, S> {
     /// Its peer URLs.
     pub(crate) fn urls(&self) -> Vec<String> {
         vec![format!("{:?}", self.address)]
@@ -86,14 +87,17 @@ pub(crate) enum Joined {
 }
 
 /// The code under test: the node that a server runs.
-pub(crate) type Member<F> =
-    synod_node::Node<<F as Family>::Protocol, Audited, Effects<<F as Family>::Protocol>>;
+pub(crate) type Member<F, S> = synod_node::Node<
+    <F as Family>::Protocol,
+    Audited<<S as Subject>::Machine>,
+    Effects<<F as Family>::Protocol, <S as Subject>::Machine>,
+>;
 
 /// A running member.
-pub(crate) struct Running<F: Family> {
-    pub(crate) member: Member<F>,
+pub(crate) struct Running<F: Family, S: Subject> {
+    pub(crate) member: Member<F, S>,
     pub(crate) connections: BTreeMap<NodeId, Connection>,
-    pub(crate) storage: Storage<F::Protocol>,
+    pub(crate) storage: Storage<F::Protocol, FrozenOf<S>>,
     /// The scheduled wake-up, if any.
     pub(crate) wake_at: Option<Time>,
     /// The number of wake-ups in a row that were due at once.
@@ -110,8 +114,8 @@ pub(crate) struct Running<F: Family> {
     pub(crate) is_open: bool,
 }
 
-impl<F: Family> Running<F> {
-    pub(crate) fn replica(&self) -> &Replica<F::Protocol, Audited> {
+impl<F: Family, S: Subject> Running<F, S> {
+    pub(crate) fn replica(&self) -> &Replica<F::Protocol, Audited<S::Machine>> {
         self.member.replica()
     }
 }

@@ -16,6 +16,7 @@ use super::node::Running;
 use super::{Event, Health, Outcome, World};
 use crate::disk::SimDisk;
 use crate::family::Family;
+use crate::subject::Subject;
 use crate::trace::What;
 
 /// The interval between two checks.
@@ -41,7 +42,7 @@ pub struct Operator {
     decided_at: Time,
 }
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// Adds an operator to the cluster.
     pub fn employ(&mut self) {
         self.operator = Some(Operator { decided_at: self.now, ..Operator::default() });
@@ -56,7 +57,7 @@ impl<F: Family> World<F> {
 
     /// Ends a long run with the liveness phase and all checks.
     #[must_use]
-    pub fn retire(mut self) -> Outcome {
+    pub fn retire(mut self) -> Outcome<S> {
         self.operator = None;
         self.conclude()
     }
@@ -92,7 +93,7 @@ impl<F: Family> World<F> {
             && self.out_of_order().is_empty()
             && self.voters().iter().all(|id| {
                 let node = &self.nodes[id.0 as usize - 1];
-                let is_near = |running: &Running<F>| running.replica().machine().count + 100 > decided;
+                let is_near = |running: &Running<F, S>| running.replica().machine().count + 100 > decided;
                 !node.disk.is_to_fail() && node.running.as_ref().is_some_and(is_near)
             });
         if let Some(operator) = self.operator.as_mut().filter(|_| !is_whole) {
@@ -138,7 +139,7 @@ impl<F: Family> World<F> {
     /// Switches off non-members with a failing disk, which would restart for ever.
     fn switch_off_what_fails(&mut self, operator: &mut Operator) {
         let voters = self.voters();
-        let fails = |node: &&super::Node<F>| node.health == Health::Fine && node.disk.is_failing();
+        let fails = |node: &&super::Node<F, S>| node.health == Health::Fine && node.disk.is_failing();
         let failing: Vec<NodeId> = self.nodes.iter().filter(fails).map(|node| node.id).collect();
         for id in failing.into_iter().filter(|id| !voters.contains(id)) {
             operator.retired += 1;

@@ -7,14 +7,14 @@ use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Repo
 use synod_replica::{Io, Packet, Piece};
 
 use super::storage::{LogJob, SnapshotJob};
-use crate::machine::{Audited, FrozenAudited, Said, digest};
+use crate::machine::{Auditable, Audited, FrozenAudited, digest};
 
 /// A simulated client and the number of its operation; `None` for an operator.
 pub(crate) type Ticket = Option<(usize, u64)>;
 
 /// The outcome of a request.
-pub(crate) enum Answered {
-    Written(Ticket, Option<CommandId>, Result<Said, Failure>),
+pub(crate) enum Answered<R> {
+    Written(Ticket, Option<CommandId>, Result<R, Failure>),
     Released(Ticket, Result<(), Failure>),
     Responded(Ticket, Result<MemberReply, Failure>),
 }
@@ -34,11 +34,11 @@ pub(crate) enum Reported {
 }
 
 /// The effects of a flush, by lane.
-pub(crate) struct Effects<P: Protocol> {
+pub(crate) struct Effects<P: Protocol, M: Auditable> {
     pub(crate) log: Vec<LogJob<P>>,
-    pub(crate) snapshots: Vec<SnapshotJob>,
+    pub(crate) snapshots: Vec<SnapshotJob<M::Frozen>>,
     pub(crate) envelopes: Vec<(NodeId, Envelope<P::Message>)>,
-    pub(crate) answers: Vec<Answered>,
+    pub(crate) answers: Vec<Answered<M::Reply>>,
     pub(crate) reports: Vec<Reported>,
     /// The peers and the barred ones among them, if they have changed.
     pub(crate) peers: Option<(KnownPeers, BTreeSet<NodeId>)>,
@@ -47,14 +47,14 @@ pub(crate) struct Effects<P: Protocol> {
     pub(crate) applied: Option<(Index, Lsn)>,
 }
 
-impl<P: Protocol> Effects<P> {
+impl<P: Protocol, M: Auditable> Effects<P, M> {
     /// Whether there is any effect: a record, a message, a reply.
     pub(super) fn is_something(&self) -> bool {
         self.log.len() + self.envelopes.len() + self.answers.len() > 0
     }
 }
 
-impl<P: Protocol> Default for Effects<P> {
+impl<P: Protocol, M: Auditable> Default for Effects<P, M> {
     fn default() -> Self {
         Effects {
             log: Vec::new(),
@@ -69,7 +69,7 @@ impl<P: Protocol> Default for Effects<P> {
     }
 }
 
-impl<P: Protocol> Host<P, Audited> for Effects<P> {
+impl<P: Protocol, M: Auditable> Host<P, Audited<M>> for Effects<P, M> {
     fn post(&mut self, to: NodeId, envelope: Envelope<P::Message>) {
         self.envelopes.push((to, envelope));
     }
@@ -93,13 +93,13 @@ impl<P: Protocol> Host<P, Audited> for Effects<P> {
     }
 }
 
-impl<P: Protocol> Callers for Effects<P> {
-    type Reply = Said;
+impl<P: Protocol, M: Auditable> Callers for Effects<P, M> {
+    type Reply = M::Reply;
     type Writer = (Ticket, Option<CommandId>);
     type Waiter = Ticket;
     type Requester = Ticket;
 
-    fn written(&mut self, (ticket, id): Self::Writer, _: usize, outcome: Result<Said, Failure>) {
+    fn written(&mut self, (ticket, id): Self::Writer, _: usize, outcome: Result<M::Reply, Failure>) {
         self.answers.push(Answered::Written(ticket, id, outcome));
     }
 
@@ -112,7 +112,7 @@ impl<P: Protocol> Callers for Effects<P> {
     }
 }
 
-impl<P: Protocol> Io<P, Audited> for Effects<P> {
+impl<P: Protocol, M: Auditable> Io<P, Audited<M>> for Effects<P, M> {
     fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn) {
         self.log.push(LogJob::Records(std::mem::take(records), upto));
     }
@@ -142,7 +142,7 @@ impl<P: Protocol> Io<P, Audited> for Effects<P> {
         self.notes.push(text);
     }
 
-    fn save(&mut self, at: Index, frozen: FrozenAudited) {
+    fn save(&mut self, at: Index, frozen: FrozenAudited<M::Frozen>) {
         self.snapshots.push(SnapshotJob::Save(at, frozen));
     }
 

@@ -9,25 +9,24 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_check::verdict::Level;
 use synod_core::{CommandId, Described as _, Members, NodeId, Order, Role, Time};
 
 use super::{Calling, Counts, Event, Health, Loss, World};
-use crate::client::{Ended, Record};
+use crate::client::Ended;
 use crate::disk::Coverage;
-use crate::family::{Disruption, Family, Finality};
-use crate::faults::FaultKind;
+use crate::family::{Consistency, Disruption, Family, Finality};
+use crate::machine::Auditable as _;
 use crate::machine::Audited;
-use crate::oracle::Violation;
-use crate::oracle::history::{Judge, Judged, LeaseTiming, judge};
 use crate::oracle::ledger::Judging;
+use crate::oracle::{Judged, Violation};
+use crate::subject::{RecordOf, Subject};
 use crate::trace::{Happening, What};
 
 /// A healed core must decide again within so many (longest) election timeouts.
 pub const LIVENESS_ELECTIONS_MAX: u32 = 30;
 
 /// The result of a run.
-pub struct Outcome {
+pub struct Outcome<S: Subject> {
     /// The first violated property, if any.
     pub violation: Option<Violation>,
     /// The digest over all events.
@@ -58,9 +57,9 @@ pub struct Outcome {
     /// The recorded events, if enabled.
     pub happenings: Vec<Happening>,
     /// The clients' operations.
-    pub records: Vec<Record>,
+    pub records: Vec<RecordOf<S>>,
     /// The promised consistency level.
-    pub level: Level,
+    pub level: Consistency,
 }
 
 /// The result of the liveness phase.
@@ -72,26 +71,22 @@ pub enum Recovery {
     After(Duration),
 }
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// Runs both phases and all checks.
-    pub fn run(mut self) -> Outcome {
+    pub fn run(mut self) -> Outcome<S> {
         self.run_until(Time::ZERO + self.plan.safety);
         self.conclude()
     }
 
     /// Runs the liveness phase and all checks.
-    pub(super) fn conclude(mut self) -> Outcome {
+    pub(super) fn conclude(mut self) -> Outcome<S> {
         let core = self.violation.is_none().then(|| self.choose_core()).flatten();
         let recovery = core.as_ref().map_or(Recovery::NotTried, |core| self.liveness(core));
         let mut judged = None;
         // Without final decisions no read is wrong: the comparison of the idle replicas has covered the rest.
         let judges = F::finality(&self.plan.options) != Finality::Probable;
         if self.violation.is_none() && judges {
-            // A fast clock expires leases early by its drift, which the simulator's own oracle allows for.
-            let fast = self.plan.drift_ppm > 0 || self.plan.faults.has(FaultKind::Jump);
-            let leases = if fast { LeaseTiming::NotJudged } else { LeaseTiming::Judged };
-            let by = Judge { level: F::level(&self.plan.options), leases };
-            match judge(F::NAME, &self.clients.records, &self.heard, by) {
+            match self.subject.judge(F::NAME, F::level(&self.plan.options), &self.clients.records) {
                 Ok(verdict) => judged = Some(verdict),
                 Err(broken) => self.broken(broken),
             }
@@ -115,7 +110,7 @@ impl<F: Family> World<F> {
     }
 
     /// Ends the run.
-    fn finish(mut self, recovery: Recovery, judged: Option<Judged>) -> Outcome {
+    fn finish(mut self, recovery: Recovery, judged: Option<Judged>) -> Outcome<S> {
         for node in &self.nodes {
             self.coverage.add(&node.disk.coverage());
         }
@@ -214,7 +209,7 @@ impl<F: Family> World<F> {
     }
 
     /// Whether a machine can be part of the core: neither it nor its disk is lost.
-    fn is_sound(&self, node: &super::Node<F>) -> bool {
+    fn is_sound(&self, node: &super::Node<F, S>) -> bool {
         node.health == Health::Fine && !node.harmed
     }
 
@@ -365,7 +360,9 @@ impl<F: Family> World<F> {
                 .map(|(id, running)| (id, running.replica().machine()))
                 .collect();
             let Some((first, one)) = machines.first().copied() else { return };
-            let same = |other: &Audited| other.seen == one.seen && other.contents() == one.contents();
+            let same = |other: &Audited<S::Machine>| {
+                other.seen == one.seen && other.inner.contents_digest() == one.inner.contents_digest()
+            };
             differ = machines.iter().find(|(_, other)| !same(other)).map(|(other, _)| (first, *other));
             if differ.is_none() {
                 let lost: Vec<CommandId> = match &one.seen {
@@ -380,7 +377,7 @@ impl<F: Family> World<F> {
                 }
                 self.counts.revoked += lost.len() as u64;
                 self.counts.estranged += estranged;
-                let admits = |node: &super::Node<F>| {
+                let admits = |node: &super::Node<F, S>| {
                     node.running.as_ref().is_some_and(|running| F::admits_loss(running.replica().protocol()))
                 };
                 let admitted = match finality {
@@ -422,7 +419,7 @@ impl<F: Family> World<F> {
         running
             .map(|(id, running)| {
                 let machine = running.replica().machine();
-                (id, machine.count, machine.state())
+                (id, machine.count, machine.inner.state_digest())
             })
             .collect()
     }

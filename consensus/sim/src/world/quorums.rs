@@ -12,8 +12,9 @@ use synod_replica::may_change;
 use super::World;
 use crate::family::Family;
 use crate::machine::mix;
+use crate::subject::Subject;
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// Whether an operator may request these changes from this member.
     pub(super) fn may_have(&mut self, at: NodeId, members: &Members, changes: &[Change], draw: u64) -> bool {
         if mix(2, draw) & 1 == 0 {

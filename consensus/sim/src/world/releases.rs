@@ -1,21 +1,19 @@
-//! Members of an older release: it announces no feature level, and does not know the commands for users.
+//! Members of an older release: it announces no feature level, and does not know the newer commands.
 //!
 //! Such a member must never be sent one of them. A member that was rolled back may find one in its log or snapshot,
 //! and must stop then.
 
 use std::time::Duration;
 
-use synod_core::Level;
-use synod_core::{NodeId, Protocol as _};
-use synod_kv::auth::AuthOp;
-use synod_kv::op::Op;
+use synod_core::{Level, NodeId, Protocol as _};
 
 use super::World;
 use crate::family::Family;
 use crate::faults::FaultKind;
+use crate::subject::Subject;
 use crate::trace::{Lasts, What};
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// Restarts a member with the other release.
     pub(super) fn change_release(&mut self, id: NodeId, may_roll_back: bool, down: Duration) {
         let node = self.node(id);
@@ -31,14 +29,15 @@ impl<F: Family> World<F> {
         self.crash(id, None, down);
     }
 
-    /// A client adds a role at a member of the current release.
+    /// A client sends a member of the current release a command that the older one does not know.
     pub(super) fn send_new_command(&mut self, draw: u64) {
         let Some((id, _)) = self.any_open(draw) else { return };
-        if self.node(id).level == Level::CURRENT {
+        if self.node(id).level == Level::CURRENT
+            && let Some(payload) = S::new_command(draw)
+        {
             self.fault(Some(id), FaultKind::OlderRelease, Lasts::AMoment, || {
-                "is asked to add a role".to_owned()
+                "gets a command of the current release".to_owned()
             });
-            let payload = Op::Auth(AuthOp::RoleAdd { role: format!("r{draw:x}") }).payload();
             self.with(id, |member, now| member.propose(now, payload, (None, None)));
         }
     }

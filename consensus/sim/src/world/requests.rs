@@ -5,9 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use synod_core::Level;
-use synod_core::{Index, Members, NodeId, Role};
-use synod_node::{Edit, Guard, MemberChange, MemberRequest};
+use synod_core::{Index, Level, Managed as _, Members, NodeId, Role};
+use synod_node::{Application as _, Edit, Guard, MemberChange, MemberRequest};
 
 use super::nemesis::{MACHINES_MAX, VOTERS_MAX};
 use super::node::Joined;
@@ -16,6 +15,7 @@ use crate::family::Family;
 use crate::faults::{Cue, FaultKind};
 use crate::machine::mix;
 use crate::oracle::ledger::Judging;
+use crate::subject::Subject;
 use crate::swarm::Changes;
 use crate::trace::Lasts;
 
@@ -33,7 +33,7 @@ impl Membership {
     }
 }
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// Whether operators send membership requests in this run.
     pub(super) fn has_requests(&self) -> bool {
         self.plan.changes_members() && self.plan.changes == Changes::Requested
@@ -147,7 +147,7 @@ impl<F: Family> World<F> {
         self.membership = Membership { at, present, removed };
     }
 
-    /// Checks that the store of a leader that is up to date has the address of every member that was requested.
+    /// Checks that the state of a leader that is up to date has the address of every member that was requested.
     pub(super) fn judge_addresses(&mut self, id: NodeId) {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
         let standing = running.member.standing();
@@ -156,13 +156,14 @@ impl<F: Family> World<F> {
         if !self.has_requests() || self.ledger.judging() != Judging::Places || !is_current {
             return;
         }
-        let stored = running.replica().machine().store.members();
+        let members = synod_core::Protocol::members_in_force(running.replica().protocol());
+        let Some(running) = &mut self.node(id).running else { return };
+        let stored = running.member.machine_mut().with_state(|state| state.member_table().clone());
         let lacks = |member: &NodeId| {
             self.nodes[member.0 as usize - 1].joined == Joined::Requested
                 && stored.get(&member.0).is_none_or(|attributes| attributes.peer_urls.is_empty())
         };
-        let lacking = synod_core::Protocol::members_in_force(running.replica().protocol()).all().find(lacks);
-        if let Some(member) = lacking {
+        if let Some(member) = members.all().find(lacks) {
             self.broken(("every member has an address of its own", format!("{id:?} has none of {member:?}")));
         }
     }

@@ -13,6 +13,7 @@ use crate::family::Family;
 use crate::faults::{FaultKind, Packets, Side};
 use crate::network::{Fate, Form, Load, NODES_MAX};
 use crate::packet::{kind_of, show_envelope};
+use crate::subject::Subject;
 use crate::trace::What;
 
 /// The number of latest promises that are kept for each replica.
@@ -79,7 +80,7 @@ impl Kinds {
     }
 }
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn arrive(&mut self, flight: u64, from: NodeId, to: NodeId, body: Body<MessageOf<F>>) {
         if let Some(until) = self.paused(to) {
             let turn = turn_after_pause(until, Waits::Packets);

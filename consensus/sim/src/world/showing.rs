@@ -9,8 +9,9 @@ use synod_replica::Opening;
 
 use super::World;
 use crate::family::{Family, Finality, Reads};
+use crate::subject::Subject;
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// Compares what clients can see now with what they could see before.
     pub(super) fn judge_shown(&mut self, id: NodeId) {
         let finality = F::finality(&self.plan.options);

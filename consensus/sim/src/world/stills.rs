@@ -13,44 +13,52 @@ use super::{Body, CLUSTER, Event, MessageOf, World};
 use crate::disk::SimDisk;
 use crate::family::Family;
 use crate::machine::Audited;
+use crate::subject::Subject;
 
 type RecordOf<F> = <<F as Family>::Protocol as Protocol>::Record;
 
 /// Called after every event.
-pub type Observer<F> = Box<dyn FnMut(&World<F>)>;
+pub type Observer<F, S> = Box<dyn FnMut(&World<F, S>)>;
 
 /// A machine at one moment.
-pub(crate) struct Still<'a, F: Family> {
-    pub(crate) id: NodeId,
+pub struct Still<'a, F: Family, S: Subject> {
+    /// Its ID.
+    pub id: NodeId,
     /// `None` while it is down.
-    pub(crate) replica: Option<&'a Replica<F::Protocol, Audited>>,
-    pub(crate) paused: bool,
-    pub(crate) stuck: bool,
-    pub(crate) lies: bool,
+    pub replica: Option<&'a Replica<F::Protocol, Audited<S::Machine>>>,
+    /// Whether its process is paused.
+    pub paused: bool,
+    /// Whether its disk is stuck.
+    pub stuck: bool,
+    /// Whether it is Byzantine.
+    pub lies: bool,
     /// The records of its log, as far as they can be read.
-    pub(crate) records: &'a [RecordOf<F>],
+    pub records: &'a [RecordOf<F>],
     /// The number of these that a loss of power would spare.
-    pub(crate) durable: usize,
+    pub durable: usize,
     /// The records that wait for the disk.
-    pub(crate) waiting: Vec<&'a RecordOf<F>>,
+    pub waiting: Vec<&'a RecordOf<F>>,
 }
 
 /// The logs that were read, each with the life of its machine and the number of changes of its disk: a log is read
 /// again when one of these is another.
-pub(crate) type Logs<F> = BTreeMap<NodeId, ((u64, u64), Vec<RecordOf<F>>)>;
+pub type Logs<F> = BTreeMap<NodeId, ((u64, u64), Vec<RecordOf<F>>)>;
 
 /// A packet under way.
-pub(crate) struct UnderWay<M> {
-    pub(crate) flight: u64,
-    pub(crate) from: NodeId,
-    pub(crate) to: NodeId,
+pub struct UnderWay<M> {
+    /// Its number.
+    pub flight: u64,
+    /// The sender.
+    pub from: NodeId,
+    /// The receiver.
+    pub to: NodeId,
     /// `None` if its bytes were damaged on the way.
-    pub(crate) packet: Option<Envelope<M>>,
+    pub packet: Option<Envelope<M>>,
 }
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// Calls `observer` after every event. It cannot change the run.
-    pub fn observe_with(&mut self, observer: impl FnMut(&World<F>) + 'static) {
+    pub fn observe_with(&mut self, observer: impl FnMut(&World<F, S>) + 'static) {
         self.observer = Some(Box::new(observer));
     }
 
@@ -61,7 +69,8 @@ impl<F: Family> World<F> {
         }
     }
 
-    pub(crate) fn stills<'a>(&'a self, logs: &'a mut Logs<F>) -> impl Iterator<Item = Still<'a, F>> {
+    /// All machines. `logs` caches what was read from their disks.
+    pub fn stills<'a>(&'a self, logs: &'a mut Logs<F>) -> impl Iterator<Item = Still<'a, F, S>> {
         for node in &self.nodes {
             let changes = node.disk.coverage().sites.iter().map(|(_, passed, _)| passed).sum();
             let now = (node.life, changes);
@@ -87,8 +96,8 @@ impl<F: Family> World<F> {
     }
 
     /// The packets under way, oldest first.
-    pub(crate) fn under_way(&self) -> Vec<UnderWay<MessageOf<F>>> {
-        let packet = |event: &Event<F>| match event {
+    pub fn under_way(&self) -> Vec<UnderWay<MessageOf<F>>> {
+        let packet = |event: &Event<F, S>| match event {
             Event::Arrive { flight, from, to, body } => {
                 let packet = match body {
                     Body::Value(packet) => Some(packet.clone()),
@@ -107,7 +116,7 @@ impl<F: Family> World<F> {
     }
 
     /// Cut links: from, to.
-    pub(crate) fn cut_links(&self) -> Vec<(NodeId, NodeId)> {
+    pub fn cut_links(&self) -> Vec<(NodeId, NodeId)> {
         let ids = || self.nodes.iter().map(|node| node.id);
         let pairs = ids().flat_map(|from| ids().map(move |to| (from, to)));
         pairs.filter(|(from, to)| from != to && self.network.is_cut(*from, *to)).collect()

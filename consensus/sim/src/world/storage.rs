@@ -26,8 +26,8 @@ pub(crate) enum LogJob<P: Protocol> {
 }
 
 /// A job of the snapshots' worker.
-pub(crate) enum SnapshotJob {
-    Save(Index, FrozenAudited),
+pub(crate) enum SnapshotJob<Z> {
+    Save(Index, FrozenAudited<Z>),
     Stage(Piece),
 }
 
@@ -52,10 +52,10 @@ pub(crate) enum Started {
 }
 
 /// The log and snapshots of one running replica.
-pub(crate) struct Storage<P: Protocol> {
+pub(crate) struct Storage<P: Protocol, Z> {
     log: Log,
     pub(crate) log_jobs: VecDeque<LogJob<P>>,
-    pub(crate) snapshot_jobs: VecDeque<SnapshotJob>,
+    pub(crate) snapshot_jobs: VecDeque<SnapshotJob<Z>>,
     /// The last record of the batch that is being synced.
     syncing: Option<Lsn>,
     records_syncing: usize,
@@ -85,8 +85,8 @@ pub(crate) struct DurableLog {
 }
 
 /// The contents of a disk.
-pub(crate) struct DiskContents<P: Protocol> {
-    pub(crate) storage: Storage<P>,
+pub(crate) struct DiskContents<P: Protocol, Z> {
+    pub(crate) storage: Storage<P, Z>,
     pub(crate) recovered: Recovered<P::Record>,
     pub(crate) fresh: bool,
     pub(crate) torn: bool,
@@ -95,7 +95,7 @@ pub(crate) struct DiskContents<P: Protocol> {
 /// The cluster ID in every simulated file.
 pub const CLUSTER: u64 = 0x5170;
 
-impl<P: Protocol> Storage<P> {
+impl<P: Protocol, Z: synod_core::Frozen> Storage<P, Z> {
     /// Opens the disk. `noted` is the position that the previous process had noted, unless its machine lost
     /// power since.
     pub(crate) fn open(
@@ -103,7 +103,7 @@ impl<P: Protocol> Storage<P> {
         node: NodeId,
         segment_bytes: u64,
         noted: Noted,
-    ) -> Result<DiskContents<P>, LogError> {
+    ) -> Result<DiskContents<P, Z>, LogError> {
         let identity = Identity { cluster: CLUSTER, node };
         let options = LogOptions {
             segment_bytes_first: segment_bytes,
@@ -315,7 +315,7 @@ impl<P: Protocol> Storage<P> {
         Ok(())
     }
 
-    fn save(&mut self, at: Index, frozen: FrozenAudited) -> Result<SnapshotRef, LogError> {
+    fn save(&mut self, at: Index, frozen: FrozenAudited<Z>) -> Result<SnapshotRef, LogError> {
         let mut writer = self.log.snapshots().create(at)?;
         // The writer stores the error, and `finish` returns it.
         let _ = frozen.write_to(&mut writer);

@@ -13,6 +13,7 @@ use super::{LIVENESS_ELECTIONS_MAX, World};
 use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::oracle::ledger::Judging;
+use crate::subject::Subject;
 use crate::trace::What;
 
 /// The number of election timeouts that a snapshot takes on a narrow link.
@@ -20,7 +21,7 @@ pub(super) const SNAPSHOT_ELECTIONS: u32 = 6;
 /// The number of writes in each election timeout.
 const WRITES: u32 = 4;
 
-impl<F: Family> World<F> {
+impl<F: Family, S: Subject> World<F, S> {
     /// Runs the trials that suit this run.
     pub(super) fn run_trials(&mut self, core: &[NodeId]) {
         let voters = self.voters();

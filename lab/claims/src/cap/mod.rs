@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_core::{NodeId, Rng, Time};
-use synod_sim::client::Record;
-use synod_sim::machine::{Ask, SCRAP_KEYS};
+use synod_simulate::store::Record;
+use synod_simulate::store::{Ask, SCRAP_KEYS};
 
 use crate::lab::{
     self, Agenda, Consistency, Family, Reading, RunOptionsError, World, is_answered, quantile, took,
@@ -437,7 +437,7 @@ fn look_for_receipts<F: Family>(world: &mut World<F>, nodes: u64, unit: Duration
 }
 
 fn holds_something(record: &Record) -> bool {
-    use synod_sim::client::Ended;
-    use synod_sim::machine::{Answer, Said};
+    use synod_simulate::store::Ended;
+    use synod_simulate::store::{Answer, Said};
     matches!(record.ended, Ended::Said(Said { answer: Answer::Read(Some(_)), .. }))
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_core::{NodeId, Rng, Role, Time};
-use synod_sim::machine::Ask;
+use synod_simulate::store::Ask;
 
 use super::faults::{ActiveFaults, Cause, Change, Edge, Rates, calendar};
 use super::{Share, YEAR};

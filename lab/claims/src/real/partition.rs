@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use synod_core::Time;
 use synod_harness::cluster::{Cluster, Program};
-use synod_sim::client::Record;
+use synod_simulate::store::Record;
 
 use super::histories::{rest, warm_up};
 use super::{Part, Stage, play};

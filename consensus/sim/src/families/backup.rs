@@ -1,0 +1,128 @@
+//! Primary-backup in the simulator: synchronous and asynchronous in one family, because the seed chooses.
+
+use std::time::Duration;
+
+use synod_core::{Index, Rng, Role};
+use synod_protocols::backup::{AfterLoss, Ballot, Message, Options, PrimaryBackup, Replication, ViewNumber};
+
+use super::{Simulated, clocks_for_leases, log_entry, shrink, shrink_memory};
+use crate::family::{Clocks, Consistency, Family, Finality, LogEntry, Promise};
+
+impl Family for Simulated<PrimaryBackup> {
+    type Protocol = PrimaryBackup;
+    const LEVEL: Consistency = Consistency::Linearizable;
+
+    /// What a message promises. For the view after each view: what was promised and accepted. For a view: that it has
+    /// begun, once its primary sends messages in it.
+    fn promise(message: &Message, _: &PrimaryBackup) -> Option<Promise> {
+        let (view, ballot, accepts) = match message {
+            Message::Replicate { view, .. } => {
+                return Some(Promise { place: None, term: view.0, holds: None });
+            }
+            Message::Heartbeat { view, .. } => {
+                return Some(Promise { place: None, term: view.number.0, holds: None });
+            }
+            Message::Prepare { view, ballot } => (view.number, *ballot, false),
+            Message::Promise { view, ballot, .. } => (*view, *ballot, false),
+            Message::Accepted { view, ballot } => (*view, *ballot, true),
+            _ => return None,
+        };
+        let (place, term) = (Index(view.0), number(ballot));
+        Some(Promise { place: Some(place), term, holds: accepts.then_some((place, term)) })
+    }
+
+    fn forgot(promised: &Promise, protocol: &PrimaryBackup) -> Option<String> {
+        let now = protocol.view().number.0;
+        let known = promised.place.map_or(promised.term, |view| view.0);
+        if now < known {
+            return Some(format!("it took part in view {known}, and knows of view {now} only"));
+        }
+        let view = promised.place.filter(|view| view.0 == now)?;
+        let (ballot, accepted) = protocol.register();
+        if number(ballot) < promised.term {
+            let term = promised.term;
+            return Some(format!(
+                "it has promised ballot {term} about the view after {view:?}, and stands at {ballot:?}"
+            ));
+        }
+        let (_, by) = promised.holds?;
+        let what =
+            || format!("it has accepted ballot {by} about the view after {view:?}, and holds {accepted:?}");
+        accepted.is_none_or(|accepted| number(accepted) < by).then(what)
+    }
+
+    fn level(options: &Options) -> Consistency {
+        match options.replication {
+            Replication::Sync => Consistency::Linearizable,
+            // A failover may lose writes that were read before.
+            Replication::Async => Consistency::Eventual,
+        }
+    }
+
+    fn finality(options: &Options) -> Finality {
+        match options.replication {
+            Replication::Sync => Finality::Certain,
+            Replication::Async => Finality::Revocable,
+        }
+    }
+
+    fn options(rng: &mut Rng) -> Options {
+        let election = Duration::from_millis([150, 150, 300, 300, 500, 1000, 2000][rng.below(7) as usize]);
+        let heartbeat = election / [3, 5, 10, 10][rng.below(4) as usize];
+        let mut options = Options::timed(heartbeat, election);
+        // The narrower the range, the more often two candidates compete.
+        options.election_jitter = election / [1, 1, 2, 4][rng.below(4) as usize];
+        options.backup_timeout = heartbeat * rng.between(2, 12) as u32;
+        options.lease_reads = rng.chance(0.5);
+        if rng.chance(0.4) {
+            options.replication = Replication::Async;
+        }
+        if rng.chance(0.5) {
+            options.after_loss = AfterLoss::Serve;
+        }
+        // Small limits, so that windows and messages often reach them.
+        let small = [(&mut options.replicate_bytes_max, 1..=2_000), (&mut options.inflight_max, 1..=4)];
+        shrink(rng, 0.3, small);
+        shrink_memory(rng, 0.6, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
+        options
+    }
+
+    fn timing(options: &Options) -> Option<(Duration, Duration)> {
+        Some((options.heartbeat, options.election_timeout))
+    }
+
+    fn election_timeout(options: &Options) -> Duration {
+        options.election_timeout + options.election_jitter
+    }
+
+    fn admits_loss(protocol: &PrimaryBackup) -> bool {
+        protocol.view().loss > ViewNumber(0)
+    }
+
+    fn term(number: u64) -> String {
+        format!("view {number}")
+    }
+
+    fn standing(protocol: &PrimaryBackup) -> (Role, u64) {
+        protocol.standing()
+    }
+
+    fn log(protocol: &PrimaryBackup, entries: &mut Vec<LogEntry>) {
+        if protocol.view().replication == Replication::Async || protocol.view().loss > ViewNumber(0) {
+            return; // Whose log is complete, and for how long, is not promised.
+        }
+        entries.extend(protocol.entries().map(|(at, entry)| log_entry(at, entry.view.0, &entry.body)));
+    }
+
+    fn clocks(options: &Options) -> Clocks {
+        if !options.lease_reads && options.replication == Replication::Sync {
+            return Clocks::Free;
+        }
+        clocks_for_leases(options.clock_drift_max, options.election_timeout)
+    }
+}
+
+/// A ballot as one number in the same order; there are few simulated replicas.
+fn number(ballot: Ballot) -> u64 {
+    ballot.round << 16 | ballot.node.0
+}

@@ -1,0 +1,74 @@
+//! Basic Paxos in the simulator.
+
+use std::time::Duration;
+
+use synod_core::{NodeId, Rng, Role};
+use synod_protocols::paxos::{Ballot, Message, Options, Paxos};
+
+use super::{Simulated, shrink, shrink_memory};
+use crate::family::{Consistency, Family, Promise};
+
+impl Family for Simulated<Paxos> {
+    type Protocol = Paxos;
+    const LEVEL: Consistency = Consistency::Linearizable;
+
+    /// What a message promises for each slot: the acceptor's durable state (2.5), and the ballot that a proposer has
+    /// begun.
+    fn promise(message: &Message, _: &Paxos) -> Option<Promise> {
+        let (slot, ballot, accepts) = match message {
+            Message::Prepare { slot, ballot } | Message::Promise { slot, ballot, .. } => {
+                (*slot, *ballot, false)
+            }
+            Message::Accepted { slot, ballot } => (*slot, *ballot, true),
+            _ => return None,
+        };
+        let term = number(ballot);
+        Some(Promise { place: Some(slot), term, holds: accepts.then_some((slot, term)) })
+    }
+
+    fn forgot(promised: &Promise, protocol: &Paxos) -> Option<String> {
+        let (slot, begun) = (promised.place?, ballot(promised.term));
+        if protocol.may_begin_again(slot, begun) {
+            return Some(format!("it has begun {begun:?} in {slot:?}, and may begin it once more"));
+        }
+        let (now, accepted) = protocol.acceptor_at(slot)?;
+        if now < begun && !protocol.is(begun.node) {
+            return Some(format!("it has promised {begun:?} in {slot:?}, and stands at {now:?}"));
+        }
+        let (_, by) = promised.holds?;
+        let what = || format!("it has accepted {begun:?} in {slot:?}, and holds there {accepted:?}");
+        accepted.is_none_or(|accepted| number(accepted) < by).then(what)
+    }
+
+    fn options(rng: &mut Rng) -> Options {
+        let mut options =
+            Options::timed(Duration::from_millis([20, 50, 100, 100, 200][rng.below(5) as usize]));
+        options.patience = options.retry * rng.between(1, 4) as u32;
+        options.backoff_min = options.retry / rng.between(2, 40) as u32;
+        options.inflight_max = rng.between(1, 8) as usize;
+        // Small limits for messages, so that runs often reach them.
+        let small = [(&mut options.batch_bytes_max, 1..=500), (&mut options.learn_bytes_max, 1..=2_000)];
+        shrink(rng, 0.3, small);
+        shrink_memory(rng, 0.6, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
+        options
+    }
+
+    fn election_timeout(options: &Options) -> Duration {
+        // There are no elections: this is how long a slot may stay open before another replica proposes in it, with a
+        // second attempt; doubled, because with several competing proposers one may lose for long.
+        options.patience * 10
+    }
+
+    fn standing(protocol: &Paxos) -> (Role, u64) {
+        protocol.standing()
+    }
+}
+
+/// A ballot as one number in the same order; there are few simulated rounds, replicas and restarts.
+fn number(ballot: Ballot) -> u64 {
+    ballot.round << 32 | ballot.node.0 << 16 | ballot.life
+}
+
+fn ballot(number: u64) -> Ballot {
+    Ballot { round: number >> 32, node: NodeId(number >> 16 & 0xffff), life: number & 0xffff }
+}

@@ -1,0 +1,148 @@
+//! Proof of work in the simulator, with its Byzantine replicas.
+//!
+//! Commits are only probable, so the simulator checks what a replica can know by itself, whenever its best chain
+//! changes (`Pow::examine`): the chain is valid and has the most work; the delivered blocks are its beginning, have
+//! their confirmations, and are on disk. At the end all replicas have the same chain, and acknowledged commands of
+//! orphaned blocks have been mined again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_core::{Rng, Role};
+use synod_protocols::pow::{Block, Hash, Message, Options, Pow};
+
+use super::{Simulated, shrink};
+use crate::byzantine::Lie;
+use crate::family::{Clocks, Consistency, Family, Finality, Reads};
+use crate::script::Order;
+
+impl Family for Simulated<Pow> {
+    type Protocol = Pow;
+    /// Replicas may differ until their chains have converged.
+    const SCRIPTS: Order = Order::Causal;
+    const LEVEL: Consistency = Consistency::Eventual;
+    const READS: Reads = Reads::Local;
+    /// Negligible compared with the two hours that the protocol allows, but not with the interval between difficulty
+    /// adjustments, which is seconds here.
+    const CLOCKS_APART: Duration = Duration::from_millis(500);
+
+    fn finality(_: &Options) -> Finality {
+        Finality::Probable
+    }
+
+    fn options(rng: &mut Rng) -> Options {
+        // Block times are whole seconds, and a chain holds at most six blocks per second.
+        let spacing = Duration::from_millis([250, 300, 400, 500, 500, 1000][rng.below(6) as usize]);
+        let alone = spacing * rng.between(1, 5) as u32;
+        let mut options = Options::drawn(spacing, alone);
+        options.confirmations = rng.between(1, 6);
+        options.gossip_every = spacing * [1, 1, 2, 4][rng.below(4) as usize] / 2;
+        let fewest = 4_000u64.div_ceil(spacing.as_millis() as u64);
+        options.retarget_blocks = fewest + rng.below(20);
+        options.settled_after = options.confirmations + [5, 20, 40, 60, 60, 100][rng.below(6) as usize];
+        if rng.chance(0.4) {
+            // After a long absence, the missing blocks are pruned, and a snapshot is needed.
+            options.past_bytes_max = rng.between(1, 2_000) as usize;
+        }
+        // Small limits for blocks, memory and messages, so that runs often reach them.
+        let small = [
+            (&mut options.block_bytes_max, 1_024..=3_000),
+            (&mut options.pool_bytes_max, 500..=10_000),
+            (&mut options.tree_bytes_max, 1_000..=20_000),
+            (&mut options.answer_bytes_max, 1..=5_000),
+        ];
+        shrink(rng, 0.3, small);
+        options
+    }
+
+    /// There are no elections: faults follow the interval of blocks.
+    fn election_timeout(options: &Options) -> Duration {
+        options.spacing * 2
+    }
+
+    /// One of nine replicas may be left, at the difficulty of nine.
+    fn answer_within(options: &Options) -> Duration {
+        options.spacing * 8 * (options.confirmations as u32 + 2)
+    }
+
+    /// Replicas whose clocks differ by more than two hours do not agree: clocks may drift, but not jump.
+    fn clocks(_: &Options) -> Clocks {
+        Clocks::Bounded(20_000)
+    }
+
+    fn admits_loss(protocol: &Pow) -> bool {
+        protocol.admits_loss()
+    }
+
+    fn is_estranged(protocol: &Pow) -> bool {
+        protocol.counts().reorganisations.refused > 0
+    }
+
+    fn examine(protocol: &Pow) -> Result<(), String> {
+        protocol.examine()
+    }
+
+    fn standing(protocol: &Pow) -> (Role, u64) {
+        (Role::Miner, protocol.switches())
+    }
+
+    fn bend(message: &Message, lie: Lie<'_, Message>, rng: &mut Rng) -> Option<Message> {
+        match message {
+            Message::Block(block) => Some(Message::Block(Arc::new(bend(block, &lie, rng)?))),
+            // A block that no replica has.
+            Message::Tip { height, work, .. } => {
+                let mut hash = [0; 32];
+                hash.iter_mut().for_each(|byte| *byte = rng.below(256) as u8);
+                Some(Message::Tip { hash: Hash(hash), height: height + rng.below(3), work: *work })
+            }
+            Message::Want { known, root_height } => {
+                let known = known.iter().copied().skip(rng.below(3) as usize).collect();
+                Some(Message::Want { known, root_height: *root_height })
+            }
+            // Client commands are unsigned: the protocol has no defence against invented ones, nor against lies about
+            // blocks before a snapshot.
+            Message::Commands(_) | Message::Root(_) | Message::Apart { .. } => None,
+        }
+    }
+}
+
+/// A target above every limit: a block costs one or two hashes.
+const FREE_BITS: u32 = 0x2100_ffff;
+
+/// A block that violates one rule, usually with valid work.
+fn bend(block: &Block, lie: &Lie<'_, Message>, rng: &mut Rng) -> Option<Block> {
+    let mut bent = block.clone();
+    match rng.below(8) {
+        0 => bent.header.time = bent.header.time.saturating_sub(1_000),
+        1 => bent.header.time = bent.header.time.saturating_add(10_000),
+        2 => bent.header.bits = FREE_BITS,
+        // Two or more times as easy as required, or harder, which is invalid too.
+        3 => bent.header.bits = bent.header.bits.wrapping_add(1 << (24 * rng.below(2))).min(0x207f_ffff),
+        4 => bent.height += 1 + rng.below(2),
+        5 => {
+            bent.header.nonce = bent.header.nonce.wrapping_add(1);
+            return Some(bent);
+        }
+        6 => {
+            // The Merkle root belongs to another body.
+            bent.batch = heard(lie).find(|other| other.batch != bent.batch)?.batch.clone();
+            return Some(bent);
+        }
+        _ => {
+            // A command that is already in the chain, or twice in the block.
+            let again = heard(lie).find(|other| !other.batch.is_empty() && other.height < bent.height)?;
+            bent.batch = bent.batch.iter().chain(again.batch.iter()).cloned().collect();
+        }
+    }
+    bent.mine_within(MINED_WITHIN).then_some(bent)
+}
+
+/// Harder targets are not mined.
+const MINED_WITHIN: u32 = 1 << 14;
+
+fn heard<'a>(lie: &'a Lie<'_, Message>) -> impl Iterator<Item = &'a Arc<Block>> {
+    lie.heard.all().filter_map(|message| match message {
+        Message::Block(block) => Some(block),
+        _ => None,
+    })
+}

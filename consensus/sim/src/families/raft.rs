@@ -1,0 +1,107 @@
+//! Raft in the simulator.
+
+use std::time::Duration;
+
+use synod_core::{Index, Members, Rng, Role};
+use synod_protocols::raft::{Message, Options, Purpose, Raft};
+
+use super::{Simulated, clocks_for_leases, log_entry, shrink_memory};
+use crate::family::{Clocks, Consistency, Disruption, Family, LogEntry, Promise};
+
+impl Family for Simulated<Raft> {
+    type Protocol = Raft;
+    const LEVEL: Consistency = Consistency::Linearizable;
+    const ELECTS_BY_LOG: bool = true;
+
+    /// What a message promises: "Persistent state on all servers, updated on stable storage before responding to RPCs"
+    /// (figure 2).
+    fn promise(message: &Message, sender: &Raft) -> Option<Promise> {
+        let (term, holds) = match message {
+            Message::Vote { term, granted: true, purpose } if *purpose != Purpose::Probe => (*term, None),
+            // Without a match it only informs an old leader of a new term, and promises nothing.
+            Message::Appended { term, matched } if *matched > Index::ZERO => (*term, Some(*matched)),
+            Message::HeartbeatAck { term, durable, .. } if *durable > Index::ZERO => (*term, Some(*durable)),
+            _ => return None,
+        };
+        let (_, now) = sender.standing();
+        // In a later term the log may differ by now.
+        let held = holds.filter(|_| now == term).and_then(|at| Some((at, sender.term_at(at)?.0)));
+        Some(Promise { place: None, term: term.0, holds: held })
+    }
+
+    fn forgot(promised: &Promise, protocol: &Raft) -> Option<String> {
+        let (_, now) = protocol.standing();
+        if now.0 < promised.term {
+            return Some(format!("it took part in term {}, and is back in term {}", promised.term, now.0));
+        }
+        let (at, made_in) = promised.holds.filter(|_| now.0 == promised.term)?;
+        let back = protocol.term_at(at).map(|term| term.0);
+        let lies_in_snapshot = back.is_none() && at < protocol.first();
+        let what = || {
+            format!(
+                "in term {} it held an entry of term {made_in} at {at:?}, and is back with {back:?} there",
+                promised.term
+            )
+        };
+        (back != Some(made_in) && !lies_in_snapshot).then(what)
+    }
+
+    fn durable(protocol: &Raft) -> Option<(Index, Members)> {
+        let durable = protocol.durable();
+        (durable.next() >= protocol.first()).then(|| (durable, protocol.members_at(durable).clone()))
+    }
+
+    fn options(rng: &mut Rng) -> Options {
+        let election = Duration::from_millis([150, 150, 300, 300, 500, 1000, 2000][rng.below(7) as usize]);
+        let heartbeat = election / [3, 5, 10, 10][rng.below(4) as usize];
+        let mut options = Options::timed(heartbeat, election);
+        // The narrower the range, the more often two candidates compete in one term.
+        options.election_jitter = election / [1, 1, 2, 4][rng.below(4) as usize];
+        options.pre_vote = rng.chance(0.75);
+        options.check_quorum = rng.chance(0.6);
+        options.lease_reads = options.check_quorum && rng.chance(0.5);
+        if rng.chance(0.3) {
+            // Small limits for windows and messages, so that runs often reach them.
+            let bytes_max = 16 << rng.below(8);
+            options.append_bytes_max = rng.between(1, bytes_max) as usize;
+            options.inflight_max = rng.between(1, 4) as usize;
+            if options.append_bytes_max < 100 {
+                // One entry in each message: a new member must still catch up in time.
+                options.inflight_max *= 4;
+            }
+        }
+        shrink_memory(rng, 0.6, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
+        options.eager_start = rng.chance(0.5);
+        options
+    }
+
+    fn timing(options: &Options) -> Option<(Duration, Duration)> {
+        Some((options.heartbeat, options.election_timeout))
+    }
+
+    fn election_timeout(options: &Options) -> Duration {
+        options.election_timeout + options.election_jitter
+    }
+
+    fn disruption(options: &Options) -> Disruption {
+        // Without both, an isolated replica may campaign forever and disrupt the others, and a leader without a quorum
+        // does not step down: Ongaro's thesis, 9.6; the Cloudflare incident of 2020.
+        if options.pre_vote && options.check_quorum { Disruption::Harmless } else { Disruption::Harmful }
+    }
+
+    fn standing(protocol: &Raft) -> (Role, u64) {
+        let (role, term) = protocol.standing();
+        (role, term.0)
+    }
+
+    fn log(protocol: &Raft, entries: &mut Vec<LogEntry>) {
+        entries.extend(protocol.entries().map(|(at, entry)| log_entry(at, entry.term.0, &entry.body)));
+    }
+
+    fn clocks(options: &Options) -> Clocks {
+        if !options.lease_reads {
+            return Clocks::Free;
+        }
+        clocks_for_leases(options.clock_drift_max, options.election_timeout)
+    }
+}

@@ -1,0 +1,377 @@
+//! The frames of a game: after each command of its script, what every replica has and what is under way.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use synod_core::{Machine, NodeId, Order, Protocol, Role};
+use synod_replica::Replica;
+use synod_sim::family::Family;
+use synod_sim::packet::{kind_of, show_packet};
+use synod_sim::script::{Cluster, Flight, Runner, ScriptError, Told, plain};
+
+use super::picture::{Cell, Picture, Shown, State};
+use super::whys::{Why, Whys};
+
+/// The inputs that a game's replicas may get altogether: a page must not keep its server busy for long.
+pub(crate) const INPUTS_MAX: u64 = 300_000;
+
+/// The commands of a game's script.
+pub(crate) const COMMANDS_MAX: usize = 5_000;
+
+/// The bytes of one command: what a client writes is copied into every log and message.
+pub(crate) const COMMAND_MAX: usize = 1_000;
+
+/// The latest frames of a game that are answered at once.
+pub(crate) const FRAMES_MAX: usize = 150;
+
+/// The cells of a log in a frame: the latest ones.
+const CELLS_MAX: usize = 24;
+
+/// The packets in a frame: the oldest ones.
+pub(super) const FLIGHTS_MAX: usize = 400;
+
+/// The effects of a command in a frame: the first ones.
+pub(super) const EFFECTS_MAX: usize = 60;
+
+/// The characters of one text in a frame.
+const TEXT_MAX: usize = 300;
+
+type RecordOf<S> = <<S as Family>::Protocol as Protocol>::Record;
+
+/// The answer to a script.
+#[derive(Debug, Serialize)]
+pub(crate) struct Played {
+    /// The number of the first frame here, which is the number of commands before it, plus one.
+    pub(crate) first: usize,
+    /// The latest frames, one for each command.
+    pub(crate) frames: Vec<Frame>,
+    /// Why the script goes no further.
+    pub(crate) error: Option<Wrong>,
+}
+
+/// A script's error.
+#[derive(Debug, Serialize)]
+pub(crate) struct Wrong {
+    /// The number of the command, from 1.
+    pub(crate) command: usize,
+    /// What is wrong with it.
+    pub(crate) problem: String,
+}
+
+/// The cluster after a command.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Frame {
+    /// The time, in microseconds.
+    pub(crate) time: u64,
+    /// The digest of all effects so far.
+    pub(crate) hash: String,
+    /// What the command did.
+    #[serde(flatten)]
+    pub(crate) step: Explained,
+    /// The replicas.
+    pub(crate) nodes: Vec<Node>,
+    /// The network between them.
+    #[serde(flatten)]
+    pub(crate) network: Network,
+    /// The latest lies.
+    pub(crate) told: Vec<Lie>,
+}
+
+/// What a command did, and why.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Explained {
+    /// One line for each effect.
+    pub(crate) effects: Vec<String>,
+    /// Why it happened.
+    pub(crate) whys: Vec<Why>,
+}
+
+/// The network after a command.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Network {
+    /// The packets in flight.
+    pub(crate) flights: Vec<Packet>,
+    /// The number of packets in flight, also of those that are left out here.
+    pub(crate) under_way: usize,
+    /// The numbers of the packets that the command lost.
+    pub(crate) lost: Vec<u64>,
+    /// Cut links: from, to.
+    pub(crate) cut: Vec<(String, String)>,
+}
+
+impl Network {
+    /// With these packets, of which there are so many, and these cut links.
+    pub(super) fn new(
+        flights: impl ExactSizeIterator<Item = Packet>,
+        lost: Vec<u64>,
+        cut: impl IntoIterator<Item = (NodeId, NodeId)>,
+    ) -> Network {
+        Network {
+            under_way: flights.len(),
+            flights: flights.take(FLIGHTS_MAX).collect(),
+            lost,
+            cut: cut.into_iter().map(|(from, to)| (format!("{from:?}"), format!("{to:?}"))).collect(),
+        }
+    }
+}
+
+/// What a liar told, and to whom.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Lie {
+    /// The liar.
+    pub(crate) from: String,
+    /// The receiver.
+    pub(crate) to: String,
+    /// What it said.
+    pub(crate) said: String,
+    /// What it should have said.
+    pub(crate) truth: String,
+}
+
+/// A replica in a frame.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Node {
+    /// Its name.
+    pub(crate) id: String,
+    /// `up`, `down` or `paused`.
+    pub(crate) is: &'static str,
+    /// Whether it lies.
+    pub(crate) lies: bool,
+    /// Whether its disk is stuck.
+    pub(crate) stuck: bool,
+    /// What it is to the others.
+    #[serde(flatten)]
+    pub(crate) standing: Standing,
+    /// Its log.
+    #[serde(flatten)]
+    pub(crate) log: Log,
+    /// The number of commands that it has applied.
+    pub(crate) applied: usize,
+}
+
+/// What a replica is to the others.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Standing {
+    /// Its role, in the paper's word.
+    pub(crate) role: String,
+    /// Its term, ballot or view.
+    pub(crate) term: String,
+    /// The leader that it follows.
+    pub(crate) leader: Option<String>,
+    /// Its latest promise to others.
+    pub(crate) promise: String,
+}
+
+/// A replica's log.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Log {
+    /// The last position that a snapshot covers.
+    pub(crate) base: u64,
+    /// The number of cells that are left out behind the snapshot.
+    pub(crate) hidden: usize,
+    /// The others.
+    #[serde(rename = "log")]
+    pub(crate) cells: Vec<Cell>,
+}
+
+/// A packet in flight.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Packet {
+    /// Its number.
+    pub(crate) n: u64,
+    /// The sender.
+    pub(crate) from: String,
+    /// The receiver.
+    pub(crate) to: String,
+    /// Its kind.
+    pub(crate) kind: String,
+    /// All of it.
+    pub(crate) text: String,
+    /// Until when it is delayed, in microseconds; 0 if it is not.
+    pub(crate) until: u64,
+    /// What its sender should have said, if it lies.
+    pub(crate) truth: Option<String>,
+}
+
+impl Packet {
+    /// One that is not delayed, and whose sender does not lie.
+    pub(super) fn new(number: u64, [from, to]: [NodeId; 2], text: &str) -> Packet {
+        Packet {
+            n: number,
+            from: format!("{from:?}"),
+            to: format!("{to:?}"),
+            kind: kind_of(text).to_owned(),
+            text: short(text),
+            until: 0,
+            truth: None,
+        }
+    }
+}
+
+/// Plays a script, and shows the frames after its first `known` commands.
+#[must_use]
+pub(crate) fn play<S: Shown>(text: &str, known: usize, whys: &Whys) -> Played {
+    let text = plain(text);
+    let is_command = |line: &&str| !line.is_empty() && !line.starts_with('#');
+    let commands: Vec<&str> = text.lines().map(str::trim).filter(is_command).collect();
+    let mut played = Played { first: known + 1, frames: Vec::new(), error: None };
+    if commands.len() > COMMANDS_MAX {
+        let problem = format!("a game has at most {COMMANDS_MAX} commands");
+        played.error = Some(Wrong { command: COMMANDS_MAX + 1, problem });
+        return played;
+    }
+    if let Some(place) = commands.iter().position(|command| command.len() > COMMAND_MAX) {
+        let problem = format!("a command has at most {COMMAND_MAX} bytes");
+        played.error = Some(Wrong { command: place + 1, problem });
+        return played;
+    }
+    played.first = (known + 1).max((commands.len() + 1).saturating_sub(FRAMES_MAX));
+    let mut runner = Runner::of::<S>().with_inputs_max(INPUTS_MAX);
+    for (place, command) in commands.iter().enumerate() {
+        let mut effects = String::new();
+        let line = command.strip_prefix("quietly ").unwrap_or(command).trim_start();
+        let result = runner.line(place + 1, line, &mut effects);
+        if let Err(ScriptError { problem, .. }) = result {
+            played.error = Some(Wrong { command: place + 1, problem });
+            break;
+        }
+        if place + 1 >= played.first
+            && let Some(cluster) = runner.cluster()
+        {
+            let whys = whys.of_step(S::NAME, line, &effects);
+            played.frames.push(frame::<S>(cluster, &effects, whys, runner.hash()));
+        }
+    }
+    played
+}
+
+fn frame<S: Shown>(cluster: &Cluster<S::Protocol>, effects: &str, whys: Vec<Why>, hash: u64) -> Frame {
+    let nodes = compared::<S>(cluster.nodes.keys().map(|id| node::<S>(cluster, *id)).collect());
+    Frame {
+        time: cluster.now.0 / 1_000,
+        hash: format!("{hash:016x}"),
+        step: Explained { effects: effects.lines().take(EFFECTS_MAX).map(short).collect(), whys },
+        nodes,
+        network: Network::new(
+            cluster.flights.iter().map(packet),
+            cluster.lost.clone(),
+            cluster.cut.iter().copied(),
+        ),
+        told: cluster.liars.told.iter().rev().map(lie).collect(),
+    }
+}
+
+/// Marks what will be lost, and keeps the latest cells of each log.
+pub(super) fn compared<S: Shown>(mut nodes: Vec<Node>) -> Vec<Node> {
+    if S::SCRIPTS == Order::Total {
+        doom(&mut nodes, S::TERMS_TELL_APART);
+    }
+    for node in &mut nodes {
+        let Log { hidden, cells, .. } = &mut node.log;
+        *hidden = cells.len().saturating_sub(CELLS_MAX);
+        cells.drain(..*hidden);
+    }
+    nodes
+}
+
+fn lie(told: &Told) -> Lie {
+    let Told { from, to, said, truth } = told;
+    Lie { from: format!("{from:?}"), to: format!("{to:?}"), said: short(said), truth: short(truth) }
+}
+
+fn node<S: Shown>(cluster: &Cluster<S::Protocol>, id: NodeId) -> Node {
+    let node = &cluster.nodes[&id];
+    let replica = node.replica.as_ref();
+    let drawn = draw::<S, _>(id, replica, &node.disk.records, node.disk.pending());
+    Node {
+        is: if replica.is_some() && node.paused { "paused" } else { drawn.is },
+        lies: cluster.liars.nodes.contains(&id),
+        stuck: node.disk.stuck,
+        applied: replica.map_or(0, |replica| replica.machine().applied.len()),
+        ..drawn
+    }
+}
+
+/// Draws a replica from what it says of itself, the records on its disk, and those that a crash would lose.
+pub(super) fn draw<'a, S: Shown, M: Machine>(
+    id: NodeId,
+    replica: Option<&Replica<S::Protocol, M>>,
+    written: impl IntoIterator<Item = &'a RecordOf<S>>,
+    pending: impl IntoIterator<Item = &'a RecordOf<S>>,
+) -> Node {
+    let mut picture = Picture { is_written: true, ..Picture::default() };
+    written.into_iter().for_each(|record| S::draw(record, &mut picture));
+    picture.is_written = false;
+    pending.into_iter().for_each(|record| S::draw(record, &mut picture));
+    let status = replica.map(|replica| replica.status());
+    let decided = status.as_ref().map_or(0, |status| status.decided.0);
+    S::finish(replica.map(|replica| replica.protocol()), &mut picture);
+    for cell in picture.cells.values_mut().filter(|cell| cell.branch == 0 && cell.at <= decided) {
+        cell.state = State::Decided;
+    }
+    Node {
+        id: format!("{id:?}"),
+        is: if replica.is_some() { "up" } else { "down" },
+        lies: false,
+        stuck: false,
+        standing: Standing {
+            role: status.as_ref().map_or_else(String::new, |status| role(status.role)),
+            term: match &status {
+                Some(status) if !S::TERM.is_empty() => format!("{} {}", S::TERM, status.term),
+                _ => String::new(),
+            },
+            leader: status.and_then(|status| status.leader).map(|leader| format!("{leader:?}")),
+            promise: picture.promise,
+        },
+        log: Log {
+            base: picture.base,
+            hidden: 0,
+            cells: picture.cells.into_values().map(|cell| Cell { text: short(&cell.text), ..cell }).collect(),
+        },
+        applied: 0,
+    }
+}
+
+/// `PreCandidate` is `pre-candidate` for people.
+fn role(role: Role) -> String {
+    let mut words = String::new();
+    for letter in format!("{role:?}").chars() {
+        if letter.is_uppercase() && !words.is_empty() {
+            words.push('-');
+        }
+        words.extend(letter.to_lowercase());
+    }
+    words
+}
+
+/// Marks entries that will be overwritten: another one was decided at that position.
+fn doom(nodes: &mut [Node], by_term: bool) {
+    let name = |cell: &Cell| (if by_term { cell.mark.clone() } else { String::new() }, cell.text.clone());
+    let decided: BTreeMap<u64, (String, String)> = nodes
+        .iter()
+        .flat_map(|node| &node.log.cells)
+        .filter(|cell| cell.state == State::Decided && cell.branch == 0)
+        .map(|cell| (cell.at, name(cell)))
+        .collect();
+    for cell in nodes.iter_mut().flat_map(|node| &mut node.log.cells) {
+        let other = decided.get(&cell.at).is_some_and(|other| *other != name(cell));
+        if cell.state != State::Decided && cell.branch == 0 && other {
+            cell.state = State::Doomed;
+        }
+    }
+}
+
+fn packet<P: Protocol>(flight: &Flight<P>) -> Packet {
+    Packet {
+        until: flight.not_before.0 / 1_000,
+        truth: flight.truth.as_deref().map(short),
+        ..Packet::new(flight.number, [flight.from, flight.to], &show_packet(&flight.packet))
+    }
+}
+
+pub(super) fn short(text: &str) -> String {
+    match text.char_indices().nth(TEXT_MAX) {
+        Some((end, _)) => format!("{} …", &text[..end]),
+        None => text.to_owned(),
+    }
+}

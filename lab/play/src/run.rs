@@ -1,0 +1,94 @@
+//! The end of a simulated run for the page.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use serde_json::json;
+use synod_simulate::RunArgs;
+
+use super::protocols::{ROWS, WHYS};
+
+/// The bytes of the steps that a page gets: the browser keeps all of them.
+const STEPS_BYTES_MAX: usize = 16 << 20;
+
+/// Runs a seed, and returns its last steps as JSON.
+pub(super) fn film(args: &RunArgs) -> anyhow::Result<Bytes> {
+    let wishes = args.wishes()?;
+    let row = ROWS.iter().find(|row| row.name == args.protocol).ok_or_else(|| {
+        let names: Vec<&str> = ROWS.iter().map(|row| row.name).collect();
+        anyhow::anyhow!("there is no protocol `{}`; there are: {}", args.protocol, names.join(", "))
+    })?;
+    println!("Running seed {} of {} ...", args.seed, row.name);
+    // An assertion that fails is a finding, and the page tells it.
+    std::panic::set_hook(Box::new(|_| {}));
+    let film = (row.film)(args.seed, &wishes, &WHYS);
+    let _ = std::panic::take_hook();
+    let film = film?;
+    let (mut room, mut is_cut, mut steps) = (STEPS_BYTES_MAX, film.cut, VecDeque::new());
+    for step in film.steps.iter().rev() {
+        let step = serde_json::to_string(step)?;
+        if step.len() > room {
+            is_cut = true;
+            break;
+        }
+        room -= step.len();
+        steps.push_front(step);
+    }
+    let about = json!({
+        "protocol": film.protocol, "seed": args.seed, "command": film.command, "property": film.property,
+        "evidence": film.evidence, "cut": is_cut,
+    });
+    let steps: Vec<String> = steps.into();
+    Ok(format!("{{\"about\": {about}, \"steps\": [{}]}}", steps.join(",")).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+    use synod_protocols::pbft::Pbft;
+    use synod_sim::trace::Recorder;
+    use synod_simulate::store;
+
+    use super::*;
+    use synod_sim::families::Simulated;
+
+    fn args(words: &str) -> RunArgs {
+        RunArgs::typed(words.split(' ')).expect("options of a run")
+    }
+
+    fn filmed(words: &str) -> Value {
+        serde_json::from_slice(&film(&args(words)).expect("it runs")).expect("JSON")
+    }
+
+    /// A run that fails ends with the violation, one that passes does not; either way the steps are the latest ones,
+    /// in their order, and the replicas have logs.
+    #[test]
+    fn a_film_shows_how_a_run_ends() {
+        let failed = "--protocol pbft --seed 48 --nodes 4 --faults none --seconds 1 --liars 2";
+        // Found when the time is over, not at an event.
+        let never = "--seed 524 --nodes 5 --faults delay,partition,misdirect,members --seconds 3 --liars 4";
+        let passed = "--seed 1 --nodes 3 --seconds 1";
+        for (words, property) in [(failed, Some("agreement")), (never, Some("termination")), (passed, None)] {
+            let film = filmed(words);
+            assert_eq!(film["about"]["property"].as_str(), property);
+            let steps = film["steps"].as_array().expect("steps");
+            assert_eq!(steps.len(), crate::film::STEPS_MAX, "{words}");
+            let violated = |step: &Value| step["title"].as_str().expect("a title").starts_with("violated: ");
+            assert_eq!(steps.iter().position(violated), property.map(|_| steps.len() - 1));
+            let times: Vec<u64> = steps.iter().filter_map(|step| step["frame"]["time"].as_u64()).collect();
+            assert!(times.len() == steps.len() && times.is_sorted());
+            let nodes = steps.last().expect("a step")["frame"]["nodes"].as_array().expect("replicas").clone();
+            assert!(nodes.iter().any(|node| node["log"].as_array().is_some_and(|log| !log.is_empty())));
+        }
+    }
+
+    /// Looking at a run does not change it: its last step has the run's trace hash.
+    #[test]
+    fn a_film_is_the_run_itself() {
+        let words = "--protocol pbft --seed 48 --nodes 4 --faults none --seconds 1 --liars 2";
+        let (film, wishes) = (filmed(words), args(words).wishes().expect("options of a run"));
+        let outcome = store::run::<Simulated<Pbft>>(48, &wishes, Recorder::default()).expect("it runs");
+        let last = film["steps"].as_array().and_then(|steps| steps.last()).expect("a step");
+        assert_eq!(last["frame"]["hash"], json!(format!("{:016x}", outcome.hash)));
+    }
+}

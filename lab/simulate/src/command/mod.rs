@@ -1,0 +1,368 @@
+//! `synod simulate`: runs the production code under injected faults, reproducibly from a seed.
+//!
+//! It runs one seed or many, possibly as a shard of a larger campaign, records a run as text, diagram or ShiViz log,
+//! replays scripts, and reproduces the papers' figures and the table of mutants. Each protocol is described to the
+//! simulator by a [`Family`].
+
+mod attack;
+mod endure;
+
+mod generals;
+mod generals_games;
+mod generals_page;
+mod into;
+pub mod messages;
+#[cfg(feature = "mutants")]
+mod mutants;
+mod papers;
+pub(crate) mod run_args;
+mod shard;
+
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+use clap::{Args, Subcommand};
+use synod_chart::progress;
+use synod_core::{NodeId, Time};
+use synod_sim::family::Family;
+use synod_sim::report::Report;
+use synod_sim::swarm::RunOptions;
+use synod_sim::sweep::GoOn;
+use synod_sim::trace::{self, Filter, Recorder};
+use synod_sim::{diagram, script};
+
+use crate::store;
+use run_args::RunArgs;
+
+/// Run simulated clusters with injected faults
+#[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub struct Options {
+    #[command(subcommand)]
+    action: Option<Action>,
+
+    #[command(flatten)]
+    run: RunArgs,
+
+    /// Number of seeds, from --seed on
+    #[arg(long, default_value_t = 1)]
+    seeds: u64,
+
+    /// Stop after this many minutes
+    #[arg(long)]
+    minutes: Option<f64>,
+
+    /// Run only the i-th of n parts of the seeds
+    #[arg(long, value_name = "I/N")]
+    shard: Option<String>,
+
+    /// Record the run of one seed: `.html` as a diagram, `.shiviz` for ShiViz, otherwise as text; `-` for standard
+    /// output
+    #[arg(long, value_name = "FILE")]
+    trace: Option<PathBuf>,
+
+    /// Write the clients' history of one seed, for `synod check`
+    #[arg(long, value_name = "FILE")]
+    history: Option<PathBuf>,
+
+    /// Show only these parts of a recorded run: n2, a kind (sent, arrived, lost, synced, stands, applied, client,
+    /// fault, note), or a word
+    #[arg(long, value_name = "WORD")]
+    only: Vec<String>,
+
+    /// Print the summary as JSON, with the trace hash of every seed
+    #[arg(long)]
+    json: bool,
+
+    /// Print all counts: of events, of each fault and of each crash point
+    #[arg(long)]
+    details: bool,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// Merge the JSON summaries of several shards
+    Merge {
+        /// The summaries
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
+        /// Print the result as JSON
+        #[arg(long)]
+        json: bool,
+        /// Print all counts: of events, of each fault and of each crash point
+        #[arg(long)]
+        details: bool,
+    },
+    /// Replay a script and print the events
+    Script {
+        /// The protocol
+        #[arg(long, default_value = "raft")]
+        protocol: String,
+        /// The script (the module documentation of `synod-sim`'s script runner lists the commands)
+        file: PathBuf,
+    },
+    /// Run one cluster for a long time with recurring faults, and replace lost members
+    Endure(endure::Options),
+    /// Race an attacker with a share of all hashing power against the honest chain of proof of work
+    Attack(attack::Options),
+    /// Run the Byzantine generals' algorithms: OM(m) with oral messages, SM(m) with signed ones
+    Generals(generals::Options),
+    /// Reproduce the measurements of the papers as tables and figures
+    Papers(papers::Options),
+    /// Count the messages, bytes and syncs per commit, for every protocol
+    Messages,
+    /// Remove one rule of the protocol at a time, and find a seed that detects it
+    #[cfg(feature = "mutants")]
+    Mutants(mutants::Options),
+}
+
+/// Runs the command.
+#[must_use]
+pub fn run(options: &Options) -> ExitCode {
+    let result = match &options.action {
+        Some(Action::Merge { files, json, details }) => merge(files, *json, *details),
+        Some(Action::Script { protocol, file }) => replay(protocol, file),
+        Some(Action::Endure(options)) => row(&options.protocol).and_then(|row| (row.endure)(options)),
+        Some(Action::Attack(options)) => attack::run(options),
+        Some(Action::Generals(options)) => generals::run(options),
+        Some(Action::Papers(options)) => papers::run(options),
+        Some(Action::Messages) => messages::run(),
+        #[cfg(feature = "mutants")]
+        Some(Action::Mutants(options)) => row(&options.protocol).and_then(|row| (row.mutants)(options)),
+        None => row(&options.run.protocol).and_then(|row| (row.simulate)(options)),
+    };
+    result.unwrap_or_else(|error| {
+        eprintln!("synod simulate: {error:#}");
+        ExitCode::from(2)
+    })
+}
+
+/// What can be run with a protocol.
+struct Row {
+    name: &'static str,
+    simulate: fn(&Options) -> anyhow::Result<ExitCode>,
+    replay: fn(&str) -> Result<(String, u64), script::ScriptError>,
+    endure: fn(&endure::Options) -> anyhow::Result<ExitCode>,
+    #[cfg(feature = "mutants")]
+    mutants: fn(&mutants::Options) -> anyhow::Result<ExitCode>,
+}
+
+impl Row {
+    const fn of<F: Family>() -> Row {
+        Row {
+            name: F::NAME,
+            simulate: simulate::<F>,
+            replay: |text| script::replay_with_hash(text, script::Runner::of::<F>()),
+            endure: endure::run::<F>,
+            #[cfg(feature = "mutants")]
+            mutants: mutants::run::<F>,
+        }
+    }
+}
+
+macro_rules! rows {
+    ($($module:ident: $protocol:ident,)*) => {
+        &[$(Row::of::<synod_sim::families::Simulated<synod_protocols::$module::$protocol>>()),*]
+    };
+}
+
+const ROWS: &[Row] = synod_protocols::each_protocol!(rows);
+
+fn row(name: &str) -> anyhow::Result<&'static Row> {
+    ROWS.iter().find(|row| row.name == name).ok_or_else(|| {
+        let names: Vec<&str> = ROWS.iter().map(|row| row.name).collect();
+        anyhow::anyhow!("there is no protocol `{name}` in the simulator; there are: {}", names.join(", "))
+    })
+}
+
+fn simulate<F: Family>(options: &Options) -> anyhow::Result<ExitCode> {
+    if options.run.lists_faults() {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let wishes = options.run.wishes()?;
+    if let Some(path) = &options.trace {
+        anyhow::ensure!(options.seeds == 1, "--trace records one seed: leave --seeds out");
+        record::<F>(options, &wishes, path)?;
+    }
+    if let Some(path) = &options.history {
+        anyhow::ensure!(
+            options.seeds == 1,
+            "--history writes what one seed's clients saw: leave --seeds out"
+        );
+        write_history::<F>(options, &wishes, path)?;
+    }
+    let (part, parts) = shard::parse(options.shard.as_deref())?;
+    let last = options.run.seed.checked_add(options.seeds);
+    let last = last.ok_or_else(|| anyhow::anyhow!("--seed and --seeds together are beyond 2^64"))?;
+    let seeds = (options.run.seed..last).filter(|seed| seed % parts == part);
+    let all = options.seeds.div_ceil(parts);
+    let began = Instant::now();
+    let (mut done, mut failed, mut simulated) = (0u64, 0u64, 0.0);
+    let shows = std::io::stderr().is_terminal();
+    let (is_interrupted, mut stopped) = (interrupted(), false);
+    // A protocol's panic is a finding and is reported as such, without a backtrace in the middle of the progress bar.
+    std::panic::set_hook(Box::new(|_| {}));
+    let report = store::campaign::<F>(seeds, &wishes, |_, outcome| {
+        done += 1;
+        failed += u64::from(outcome.violation.is_some());
+        simulated += outcome.simulated.as_secs_f64();
+        let wall = began.elapsed().as_secs_f64();
+        if shows {
+            let pace = simulated / wall.max(1e-9);
+            let words = format!(
+                "seeds, {failed} failed, {simulated:.0} s simulated, {pace:.0} times as fast as time"
+            );
+            progress::redraw(done, all, &words);
+        }
+        let over = options.minutes.is_some_and(|minutes| wall > minutes * 60.0);
+        stopped = over || is_interrupted.load(Relaxed);
+        if stopped { GoOn::No } else { GoOn::Yes }
+    });
+    let _ = std::panic::take_hook();
+    if shows {
+        eprintln!();
+    }
+    let report = report?;
+    let code = show(&report, options.json, options.details)?;
+    if stopped {
+        eprint!("Stopped early. ");
+    }
+    eprintln!("{}", verdict(&report, &wishes));
+    Ok(code)
+}
+
+/// Set by the first Ctrl-C: the seed at work is the last, and what was found is reported. The second ends the process.
+fn interrupted() -> Arc<AtomicBool> {
+    let flag = Arc::new(AtomicBool::new(false));
+    let set = flag.clone();
+    std::thread::spawn(move || {
+        let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
+        runtime.block_on(async {
+            while tokio::signal::ctrl_c().await.is_ok() {
+                if set.swap(true, Relaxed) {
+                    std::process::exit(130);
+                }
+            }
+        });
+    });
+    flag
+}
+
+/// Whether all seeds passed, and what to do next.
+fn verdict(report: &Report, wishes: &RunOptions) -> String {
+    let (done, failed, protocol) = (report.seeds.len(), report.failures.len(), &report.protocol);
+    let Some(last) = report.seeds.last() else { return "No seed was run.".to_owned() };
+    if let Some(first) = report.failures.first() {
+        let play = first.smallest.replacen("synod simulate", "synod play", 1);
+        return format!(
+            "Failed: {failed} of {done} clusters broke a promise. The commands above run them again.\n\
+             See the moment before in the browser: {play}"
+        );
+    }
+    let clusters = if done == 1 { "the cluster".to_owned() } else { format!("all {done} clusters") };
+    let command = synod_sim::report::command(protocol, last.seed, wishes);
+    format!("Passed: {clusters} kept every promise of {protocol}. To see one: {command} --trace run.html")
+}
+
+fn show(report: &Report, json: bool, details: bool) -> anyhow::Result<ExitCode> {
+    if json {
+        println!("{}", serde_json::to_string_pretty(report)?);
+    } else if details {
+        print!("{}", report.table());
+    } else {
+        print!("{}", report.summary());
+    }
+    Ok(if report.failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Runs one seed with a recorder and writes the trace.
+fn record<F: Family>(options: &Options, wishes: &RunOptions, path: &Path) -> anyhow::Result<()> {
+    let outcome = store::run::<F>(options.run.seed, wishes, Recorder::recording())?;
+    let filter = filter(&options.only);
+    let extension = path.extension().and_then(|extension| extension.to_str());
+    let content = match extension {
+        Some("html") => {
+            let command = synod_sim::report::command(F::NAME, options.run.seed, wishes);
+            let run = diagram::Run {
+                protocol: F::NAME,
+                command: &command,
+                term: F::term,
+                violation: outcome.violation.as_ref(),
+                happenings: &outcome.happenings,
+            };
+            diagram::page(&run, &filter)
+        }
+        Some("shiviz") => trace::shiviz(&outcome.happenings, &filter),
+        _ => trace::text(&outcome.happenings, &filter),
+    };
+    if path == Path::new("-") {
+        print!("{content}");
+        return Ok(());
+    }
+    std::fs::write(path, content).map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
+    eprintln!("{} happenings written to {}", outcome.happenings.len(), path.display());
+    Ok(())
+}
+
+/// Runs one seed and writes its clients' history.
+fn write_history<F: Family>(options: &Options, wishes: &RunOptions, path: &Path) -> anyhow::Result<()> {
+    let outcome = store::run::<F>(options.run.seed, wishes, Recorder::default())?;
+    let model = store::history::model(outcome.level);
+    let name = format!("{}, seed {}", F::NAME, options.run.seed);
+    let lines = store::lines::lines(&name, &outcome.records, model);
+    std::fs::write(path, lines).map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
+    let shown = path.display();
+    eprintln!("{} operations written; `synod check {shown}` judges them", outcome.records.len());
+    Ok(())
+}
+
+const KINDS: [&str; 10] =
+    ["sent", "arrived", "lost", "records", "synced", "stands", "applied", "client", "fault", "note"];
+
+fn filter(words: &[String]) -> Filter {
+    let mut filter = Filter::default();
+    for word in words {
+        let node = word.strip_prefix('n').and_then(|id| u64::from_str_radix(id, 16).ok());
+        if KINDS.contains(&word.as_str()) {
+            filter.kinds.push(word.clone());
+        } else if let Some(id) = node {
+            filter.nodes.push(NodeId(id));
+        } else if let Some(seconds) = word.strip_prefix("from=").and_then(|text| text.parse::<f64>().ok()) {
+            filter.from = Some(Time((seconds * 1e9) as u64));
+        } else if let Some(seconds) = word.strip_prefix("to=").and_then(|text| text.parse::<f64>().ok()) {
+            filter.to = Some(Time((seconds * 1e9) as u64));
+        } else {
+            filter.text = Some(word.clone());
+        }
+    }
+    filter
+}
+
+fn merge(files: &[PathBuf], json: bool, details: bool) -> anyhow::Result<ExitCode> {
+    let mut reports = Vec::new();
+    for file in files {
+        let text =
+            std::fs::read_to_string(file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
+        // serde_json's error has line and column.
+        let report: Report =
+            serde_json::from_str(&text).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
+        reports.push(report);
+    }
+    show(&Report::merge(reports)?, json, details)
+}
+
+fn replay(protocol: &str, file: &Path) -> anyhow::Result<ExitCode> {
+    let text =
+        std::fs::read_to_string(file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
+    let result = (row(protocol)?.replay)(&text);
+    // The error begins with line and column.
+    let (text, hash) = result.map_err(|error| anyhow::anyhow!("{}:{error}", file.display()))?;
+    print!("{text}");
+    eprintln!("trace hash {hash:016x}");
+    Ok(ExitCode::SUCCESS)
+}

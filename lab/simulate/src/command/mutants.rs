@@ -1,0 +1,98 @@
+//! `synod simulate mutants`: finds a failing seed for each mutant; see `synod_sim::hunt`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use synod_sim::family::Family;
+use synod_sim::hunt::{Hunt, HuntResult, mutants};
+use synod_sim::mutants::Mutant;
+use synod_sim::swarm::RunOptionsError;
+
+use super::shard;
+use crate::store::StoreSubject;
+
+/// Find every mutant, and write the table
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The protocol; the mutants of log, store and replica run with Raft
+    #[arg(long, default_value = "raft")]
+    pub(super) protocol: String,
+
+    /// Most seeds to try for each mutant
+    #[arg(long, default_value_t = 10_000)]
+    seeds: u64,
+
+    /// Duration of the faults in each run, in simulated seconds
+    #[arg(long, default_value_t = 15)]
+    seconds: u64,
+
+    /// File for the table; `-` for standard output
+    #[arg(long, default_value = "-")]
+    into: PathBuf,
+
+    /// Only the mutant with this name
+    #[arg(long)]
+    only: Option<String>,
+
+    /// Only the i-th of n parts of the mutants, for several machines
+    #[arg(long, value_name = "I/N")]
+    shard: Option<String>,
+
+    /// Mutants to run concurrently [default: one per core]
+    #[arg(long)]
+    threads: Option<usize>,
+}
+
+pub(super) fn run<F: Family>(options: &Options) -> anyhow::Result<ExitCode> {
+    let (shard, shards) = shard::parse(options.shard.as_deref())?;
+    let chosen: Vec<Mutant> = mutants::<F, StoreSubject>()
+        .into_iter()
+        .filter(|mutant| options.only.as_ref().is_none_or(|name| name == mutant.name))
+        .enumerate()
+        .filter(|(place, _)| *place as u64 % shards == shard)
+        .map(|(_, mutant)| mutant)
+        .collect();
+    anyhow::ensure!(!chosen.is_empty(), "{} has no mutant of that name", F::NAME);
+    let hunt = Hunt { seeds_max: options.seeds, safety: Duration::from_secs(options.seconds) };
+    std::panic::set_hook(Box::new(|_| {}));
+    let threads =
+        options.threads.or_else(|| Some(std::thread::available_parallelism().ok()?.get())).unwrap_or(1);
+    let next = AtomicUsize::new(0);
+    // Each thread takes the next mutant.
+    let hunter = || {
+        let mut found = Vec::new();
+        while let Some((place, mutant)) =
+            Some(next.fetch_add(1, Ordering::Relaxed)).and_then(|place| Some((place, *chosen.get(place)?)))
+        {
+            let began = Instant::now();
+            let hit = hunt.hunt::<F, StoreSubject>(&mutant)?;
+            let took = began.elapsed();
+            eprintln!("{:<26} {hit:?} in {took:.1?}", mutant.name);
+            found.push((place, HuntResult { mutant, hit, took }));
+        }
+        Ok::<_, RunOptionsError>(found)
+    };
+    let parts: Vec<_> = std::thread::scope(|scope| {
+        let hunters: Vec<_> = (0..threads.max(1)).map(|_| scope.spawn(hunter)).collect();
+        hunters.into_iter().map(|hunter| hunter.join().expect("a hunter catches panics")).collect()
+    });
+    let _ = std::panic::take_hook();
+    let mut found = Vec::new();
+    for part in parts {
+        found.extend(part?);
+    }
+    found.sort_by_key(|(place, _)| *place);
+    let found: Vec<HuntResult> = found.into_iter().map(|(_, found)| found).collect();
+    let table = hunt.table(F::NAME, &found);
+    if options.into.as_os_str() == "-" {
+        print!("{table}");
+    } else {
+        std::fs::write(&options.into, table)
+            .map_err(|error| anyhow::anyhow!("{}: {error}", options.into.display()))?;
+    }
+    let all = found.iter().all(|found| found.hit.is_some());
+    Ok(if all { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}

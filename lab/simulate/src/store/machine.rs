@@ -1,0 +1,163 @@
+//! The production store as a simulated state machine, of the current release or of an older one.
+
+use std::io;
+
+use bytes::Bytes;
+use synod_core::{
+    Audience, Command, Index, Level, Machine, Merging, Order, SnapshotRef, Stamp, Tuning, Vector,
+};
+use synod_kv::op::RangeRequest;
+use synod_kv::snapshot::FrozenStore;
+use synod_kv::{OpError, Store};
+use synod_node::Application;
+use synod_sim::machine::{Auditable, mix};
+use synod_sim::subject::Start;
+
+use super::ask::first_pair;
+use super::{Answer, Pair, Said, key_name};
+
+/// The store of a simulated replica.
+pub struct SimulatedStore {
+    pub(super) store: Store,
+    /// Whether it belongs to an older release, which knows neither users nor snapshots with them.
+    is_older: bool,
+}
+
+impl SimulatedStore {
+    pub(super) fn new(order: Order, start: Start) -> SimulatedStore {
+        let mut store = if order == Order::Causal { Store::convergent(start.node) } else { Store::default() };
+        if start.seed.is_multiple_of(4) {
+            // Few keys are enough for a deletion in steps. Members that differ in this must still agree.
+            store.limit_keys_at_once((start.seed >> 8) as usize % 3);
+        }
+        SimulatedStore { store, is_older: start.is_older }
+    }
+
+    /// Whether any key is attached to this lease.
+    pub(super) fn holds_keys_of(&self, lease: i64) -> bool {
+        self.pairs().iter().any(|(_, pair)| pair.lease == lease)
+    }
+
+    /// All keys with their values.
+    fn pairs(&self) -> Vec<(u64, Pair)> {
+        let all = RangeRequest {
+            key: Bytes::from_static(&[0]),
+            range_end: Bytes::from_static(&[0]),
+            ..RangeRequest::default()
+        };
+        let Ok(range) = self.store.range(&all) else { return Vec::new() };
+        range.kvs.encoded().filter_map(Pair::parse).collect()
+    }
+
+    /// Reads a key's current value.
+    pub(super) fn get(&self, key: u64) -> Said {
+        let request = RangeRequest { key: key_name(key), ..RangeRequest::default() };
+        let answer = match self.store.range(&request) {
+            Ok(range) => Answer::Read(first_pair(&range)),
+            Err(error) => Answer::Error(error),
+        };
+        Said { revision: self.store.revision(), answer }
+    }
+}
+
+impl Machine for SimulatedStore {
+    type Reply = Said;
+    type Frozen = FrozenStore;
+
+    fn tuning(&mut self) -> Option<&mut dyn Tuning> {
+        Some(self)
+    }
+
+    fn merging(&mut self) -> Option<&mut dyn Merging<Said, FrozenStore>> {
+        Some(self)
+    }
+
+    fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Said {
+        if self.is_older && synod_kv::level::of_command(&command.payload) > Level::UNANNOUNCED {
+            return Said { revision: self.store.revision(), answer: Answer::Error(OpError::UnknownCommand) };
+        }
+        self.store.apply_command(at, command, audience).into()
+    }
+
+    fn is_unknown(reply: &Said) -> bool {
+        reply.answer == Answer::Error(OpError::UnknownCommand)
+    }
+
+    fn freeze(&self) -> FrozenStore {
+        self.store.freeze()
+    }
+
+    fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
+        self.store.restore(source)?;
+        if self.is_older && self.store.level() > Level::UNANNOUNCED {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+        Ok(())
+    }
+}
+
+impl Tuning for SimulatedStore {
+    fn expect(&mut self, commands: &[Command]) {
+        self.store.expect(commands);
+    }
+
+    fn is_one_write(&self, command: &Command) -> bool {
+        self.store.is_one_write(command)
+    }
+
+    /// Runs take snapshots often, also while overwritten values wait for a compaction.
+    fn superseded_bytes(&self) -> u64 {
+        0
+    }
+}
+
+impl Merging<Said, FrozenStore> for SimulatedStore {
+    fn stamped(&mut self, stamp: &Stamp) {
+        self.store.stamped(stamp);
+    }
+
+    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> Said {
+        self.store.apply_stamped(at, stamp, command, audience).into()
+    }
+
+    fn merge(&self, other: &SnapshotRef, at: Index) -> io::Result<FrozenStore> {
+        self.store.merge(other, at)
+    }
+}
+
+impl Application for SimulatedStore {
+    type State = Store;
+
+    fn with_state<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R {
+        work(&mut self.store)
+    }
+}
+
+impl Auditable for SimulatedStore {
+    fn running_digest(&self) -> u64 {
+        self.store.digest()
+    }
+
+    fn state_digest(&self) -> u64 {
+        self.store.digest_audited()
+    }
+
+    fn contents_digest(&self) -> u64 {
+        if self.store.vector().is_some() {
+            return self.store.contents_digest();
+        }
+        self.pairs().iter().fold(0, |digest, (key, pair)| mix(mix(digest, *key), pair.value))
+    }
+
+    fn as_merging(&self) -> Option<&dyn Merging<Said, FrozenStore>> {
+        Some(self)
+    }
+
+    fn vector(&self) -> Option<&Vector> {
+        self.store.vector()
+    }
+
+    fn floor(&self) -> u64 {
+        self.store.floor()
+    }
+}

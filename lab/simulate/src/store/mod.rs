@@ -1,0 +1,212 @@
+//! The key-value store as the simulator's [`Subject`], and the simulator's types and functions for it.
+
+mod ask;
+pub mod history;
+mod leases;
+pub mod lines;
+mod machine;
+mod watcher;
+mod workload;
+
+use bytes::Bytes;
+use synod_core::{CommandId, NodeId, Order, Rng, Time};
+use synod_kv::auth::AuthOp;
+use synod_kv::op::Op;
+use synod_sim::family::{Consistency, Family};
+use synod_sim::mutants::Mutant;
+use synod_sim::oracle::Judged;
+use synod_sim::oracle::ledger::Broken;
+use synod_sim::report::Report;
+use synod_sim::subject::{Route, Start, Subject, Watchers};
+use synod_sim::swarm::{self, RunOptions, RunOptionsError};
+use synod_sim::sweep::{self, GoOn};
+use synod_sim::trace::Recorder;
+use synod_sim::world::{Observer, PlanOf};
+
+pub use ask::{Answer, Ask, Pair, SCRAP_KEYS, Said, key_name, key_number};
+use leases::LeaseOracle;
+pub use machine::SimulatedStore;
+use watcher::StoreWatchers;
+use workload::Workload;
+
+/// A simulated cluster of the store.
+pub type World<F> = synod_sim::world::World<F, StoreSubject>;
+
+/// The result of a run.
+pub type Outcome = synod_sim::world::Outcome<StoreSubject>;
+
+/// One operation of a client.
+pub type Record = synod_sim::client::Record<Ask, Said>;
+
+/// The outcome of an operation.
+pub type Ended = synod_sim::client::Ended<Said>;
+
+/// Draws the plan of a seed.
+///
+/// # Errors
+/// If the options are invalid.
+pub fn draw<F: Family>(seed: u64, options: &RunOptions) -> Result<PlanOf<F>, RunOptionsError> {
+    swarm::draw::<F, StoreSubject>(seed, options)
+}
+
+/// Runs one seed.
+///
+/// # Errors
+/// If the options are invalid.
+pub fn run<F: Family>(
+    seed: u64,
+    options: &RunOptions,
+    recorder: Recorder,
+) -> Result<Outcome, RunOptionsError> {
+    sweep::run::<F, StoreSubject>(&(), seed, options, recorder)
+}
+
+/// Runs many seeds: see [`sweep::campaign`].
+///
+/// # Errors
+/// If the options are invalid.
+pub fn campaign<F: Family>(
+    seeds: impl Iterator<Item = u64>,
+    options: &RunOptions,
+    watch: impl FnMut(u64, &Outcome) -> GoOn,
+) -> Result<Report, RunOptionsError> {
+    sweep::campaign::<F, StoreSubject>(&(), seeds, options, watch)
+}
+
+/// A protocol whose simulation is compiled in this crate. A generic function would compile the whole member again in
+/// each crate that calls it.
+pub trait Compiled: Family {
+    /// Runs one seed with an observer that sees the simulation after every event.
+    ///
+    /// # Errors
+    /// If the options are invalid.
+    fn run_observed(
+        seed: u64,
+        options: &RunOptions,
+        recorder: Recorder,
+        observer: Observer<Self, StoreSubject>,
+    ) -> Result<Outcome, RunOptionsError>;
+}
+
+macro_rules! compile {
+    ($($module:ident: $protocol:ident,)*) => { $(
+        impl Compiled for synod_sim::families::Simulated<synod_protocols::$module::$protocol> {
+            #[inline(never)]
+            fn run_observed(
+                seed: u64,
+                options: &RunOptions,
+                recorder: Recorder,
+                observer: Observer<Self, StoreSubject>,
+            ) -> Result<Outcome, RunOptionsError> {
+                sweep::run_observed(&(), seed, options, recorder, Some(observer))
+            }
+        }
+    )* };
+}
+
+synod_protocols::each_protocol!(compile);
+
+/// The store with its workload, its watchers and its oracles.
+pub struct StoreSubject {
+    order: Order,
+    workload: Workload,
+    watchers: StoreWatchers,
+    leases: LeaseOracle,
+}
+
+impl Subject for StoreSubject {
+    type Config = ();
+    type Machine = SimulatedStore;
+    type Ask = Ask;
+
+    fn new<F: Family>((): &(), plan: &PlanOf<F>) -> StoreSubject {
+        StoreSubject {
+            order: F::ORDER,
+            workload: Workload::new::<F>(plan),
+            watchers: StoreWatchers::new(plan.watchers),
+            leases: LeaseOracle::new(plan),
+        }
+    }
+
+    fn machine(&self, start: Start) -> SimulatedStore {
+        SimulatedStore::new(self.order, start)
+    }
+
+    fn choose(&mut self, client: usize, newest: i64, rng: &mut Rng) -> Ask {
+        self.workload.choose(client, newest, rng)
+    }
+
+    fn write(&mut self, rng: &mut Rng) -> Ask {
+        let key = self.workload.key(rng);
+        self.workload.put(key)
+    }
+
+    fn read(&mut self, rng: &mut Rng) -> Ask {
+        Ask::Get { key: self.workload.key(rng) }
+    }
+
+    fn probe(&mut self, _: &mut Rng) -> Ask {
+        self.workload.put(0)
+    }
+
+    fn route(ask: &Ask) -> Route {
+        match *ask {
+            Ask::Get { .. } => Route::Read,
+            Ask::KeepAlive { id } => Route::Renewal(id),
+            _ => Route::Command(ask.payload()),
+        }
+    }
+
+    fn serve(machine: &SimulatedStore, ask: &Ask) -> Said {
+        match *ask {
+            Ask::Get { key } => machine.get(key),
+            _ => Said { revision: machine.store.revision(), answer: Answer::Done },
+        }
+    }
+
+    fn position(reply: &Said) -> i64 {
+        reply.revision
+    }
+
+    fn completed(&mut self, client: usize, record: &Record) {
+        self.workload.completed(client, record);
+        self.leases.completed(record);
+    }
+
+    fn expiring(&mut self, command: CommandId, lease: i64) {
+        self.leases.expiring(command, lease);
+    }
+
+    fn applied(
+        &mut self,
+        now: Time,
+        node: NodeId,
+        command: CommandId,
+        machine: &SimulatedStore,
+    ) -> Result<(), Broken> {
+        self.leases.applied(now, node, command, machine)
+    }
+
+    fn judge(&self, name: &str, level: Consistency, records: &[Record]) -> Result<Judged, Broken> {
+        history::judge(name, records, &self.watchers.records, level, self.leases.timing())
+    }
+
+    fn watchers(&mut self) -> Option<&mut dyn Watchers<SimulatedStore>> {
+        Some(&mut self.watchers)
+    }
+
+    fn new_command(draw: u64) -> Option<Bytes> {
+        Some(Op::Auth(AuthOp::RoleAdd { role: format!("r{draw:x}") }).payload())
+    }
+
+    fn mutants() -> Vec<Mutant> {
+        let known = synod_kv::mutants::Mutant::ALL.iter();
+        known.map(|it| Mutant { part: "store", name: it.name(), story: it.story() }).collect()
+    }
+
+    #[cfg(feature = "mutants")]
+    fn activate_mutant(name: Option<&str>) {
+        let mut known = synod_kv::mutants::Mutant::ALL.iter().copied();
+        synod_kv::mutants::Mutant::activate(known.find(|it| Some(it.name()) == name));
+    }
+}

@@ -1,0 +1,244 @@
+//! Simulated watchers: clients that receive every change, get disconnected, and resume.
+//!
+//! A watcher watches all keys through one replica's hub, from the revision after the last one that it received.
+//! When its replica fails, it connects to another. Each connection is recorded as one stream, and the checker
+//! verifies all of them.
+
+use bytes::Bytes;
+use synod_check::builder::Builder;
+use synod_check::etcd::{
+    Change, KeyValue, Previous, Progress, RangeEnd, ResponseKind, WatchEvent, WatchResponse, WatchStream,
+};
+use synod_check::history::{Datum, Key, Value};
+use synod_core::Time;
+use synod_kv::record::take_varint;
+use synod_kv::watch::{EventBatch, StreamId, WatchFlags, WatchOutput, WatchRequest};
+use synod_sim::subject::Watchers;
+
+use super::{Pair, SimulatedStore, key_number};
+
+/// All watchers, and what they have received.
+pub(super) struct StoreWatchers {
+    watchers: Vec<Watcher>,
+    /// One for each connection.
+    pub(super) records: Vec<WatchRecord>,
+}
+
+/// One watcher.
+#[derive(Clone, Debug, Default)]
+struct Watcher {
+    /// Its latest stream, and the index of its record.
+    stream: Option<(StreamId, usize)>,
+    /// The first revision that it has not received; 0 at the start.
+    next: i64,
+}
+
+/// The record of one connection.
+#[derive(Clone, Debug)]
+pub struct WatchRecord {
+    /// The watcher.
+    pub watcher: usize,
+    /// The start revision.
+    pub from: i64,
+    /// The responses, in order.
+    pub said: Vec<WatchMessage>,
+}
+
+/// One watch response.
+#[derive(Clone, Debug)]
+pub struct WatchMessage {
+    /// When.
+    pub at: Time,
+    /// The revision in the header.
+    pub revision: i64,
+    /// The events; empty for a progress notification.
+    pub events: Vec<Event>,
+    /// Why the stream ended, if it did.
+    pub error: &'static str,
+}
+
+/// One event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Event {
+    key: u64,
+    revision: i64,
+    /// The key's new value; `None` for a deletion.
+    now: Option<Pair>,
+    before: Option<Pair>,
+}
+
+/// The size of a watcher's queue, small enough that slow watchers reach the limit.
+const QUEUE_BYTES_MAX: usize = 600;
+
+impl StoreWatchers {
+    pub(super) fn new(count: usize) -> StoreWatchers {
+        StoreWatchers { watchers: vec![Watcher::default(); count], records: Vec::new() }
+    }
+}
+
+impl Watchers<SimulatedStore> for StoreWatchers {
+    fn connect(&mut self, number: usize, machine: &mut SimulatedStore) {
+        let watcher = &mut self.watchers[number];
+        let hub = machine.store.hub();
+        hub.limit_queues(QUEUE_BYTES_MAX);
+        let stream = hub.open_stream();
+        let flags = WatchFlags { prev_kv: true, ..WatchFlags::default() };
+        let request = WatchRequest {
+            range_end: Bytes::from_static(&[0]),
+            start_revision: watcher.next,
+            flags,
+            ..WatchRequest::default()
+        };
+        hub.create(stream, &request);
+        watcher.stream = Some((stream, self.records.len()));
+        self.records.push(WatchRecord { watcher: number, from: watcher.next, said: Vec::new() });
+    }
+
+    fn request_progress(&mut self, number: usize, machine: &mut SimulatedStore) {
+        if let Some((stream, _)) = self.watchers[number].stream {
+            machine.store.hub().progress(stream);
+        }
+    }
+
+    fn take_ready(&mut self, machine: &mut SimulatedStore) -> Vec<usize> {
+        let ready = machine.store.hub().take_ready();
+        let is_ready =
+            |number: &usize| self.watchers[*number].stream.is_some_and(|(it, _)| ready.contains(&it));
+        (0..self.watchers.len()).filter(is_ready).collect()
+    }
+
+    fn are_lagging(&mut self, machine: &mut SimulatedStore) -> bool {
+        machine.store.hub().is_lagging()
+    }
+
+    fn poll(&mut self, number: usize, at: Time, machine: &mut SimulatedStore) -> bool {
+        let watcher = &mut self.watchers[number];
+        let Some((stream, record)) = watcher.stream else { return false };
+        let heard = &mut self.records[record];
+        while let Some(output) = machine.store.hub().poll(stream) {
+            let mut saying = WatchMessage { at, revision: 0, events: Vec::new(), error: "" };
+            match output {
+                WatchOutput::Created { revision, .. } => {
+                    if watcher.next == 0 {
+                        // A watch without a revision begins after this one.
+                        watcher.next = revision + 1;
+                        heard.from = watcher.next;
+                    }
+                    continue;
+                }
+                WatchOutput::Events { revision, batches, .. } => {
+                    saying.revision = revision;
+                    saying.events = batches.iter().flat_map(|batch| parse(batch)).collect();
+                    let last = saying.events.iter().map(|event| event.revision).max();
+                    watcher.next = watcher.next.max(last.map_or(0, |last| last + 1));
+                }
+                WatchOutput::Progress { revision, .. } => {
+                    saying.revision = revision;
+                    watcher.next = watcher.next.max(revision + 1);
+                }
+                WatchOutput::Compacted { compact_revision, .. } => {
+                    watcher.next = compact_revision;
+                    saying.error = "compacted";
+                    heard.said.push(saying);
+                    return false;
+                }
+                WatchOutput::Refused { .. }
+                | WatchOutput::Canceled { .. }
+                | WatchOutput::Revoked { .. }
+                | WatchOutput::TakenBack { .. } => return false,
+            }
+            heard.said.push(saying);
+        }
+        true
+    }
+}
+
+/// The events of a batch, each as field 11 of a WatchResponse: type 1, kv 2, prev_kv 3.
+fn parse(batch: &EventBatch) -> Vec<Event> {
+    let event = |span: std::ops::Range<usize>| {
+        let mut bytes = &batch.bytes[span];
+        take_varint(&mut bytes)?; // The tag of field 11.
+        take_varint(&mut bytes)?; // Its length.
+        let (mut is_delete, mut key, mut revision, mut now, mut before) = (false, 0, 0, None, None);
+        while !bytes.is_empty() {
+            let tag = take_varint(&mut bytes)?;
+            if tag == 0x08 {
+                is_delete = take_varint(&mut bytes)? == 1;
+                continue;
+            }
+            let length = usize::try_from(take_varint(&mut bytes)?).ok()?;
+            let (field, rest) = bytes.split_at_checked(length)?;
+            bytes = rest;
+            let pair = synod_kv::record::KeyValue::parse(field)?;
+            if tag == 0x12 {
+                (key, revision) = (key_number(pair.key)?, pair.modified);
+                now = Pair::parse(field).map(|(_, pair)| pair);
+            } else {
+                before = Pair::parse(field).map(|(_, pair)| pair);
+            }
+        }
+        Some(Event { key, revision, now: now.filter(|_| !is_delete), before })
+    };
+    let events: Vec<Event> = batch.spans().filter_map(event).collect();
+    assert_eq!(events.len(), batch.ends.len(), "every event of the hub can be read");
+    events
+}
+
+impl WatchRecord {
+    /// The record in the checker's form.
+    #[must_use]
+    pub fn stream(&self, builder: &mut Builder) -> WatchStream {
+        let first: Key = builder.key(Datum::text(""));
+        let responses = self.said.iter().map(|saying| {
+            let mut value = |value: u64| -> Value { builder.value(Datum::Int(value as i64)) };
+            let told: Vec<(Event, Option<Value>, Option<Value>)> = saying
+                .events
+                .iter()
+                .map(|event| {
+                    (
+                        *event,
+                        event.now.map(|pair| value(pair.value)),
+                        event.before.map(|pair| value(pair.value)),
+                    )
+                })
+                .collect();
+            let events = told.into_iter().map(|(event, now, before)| {
+                let key: Key = builder.key(Datum::text(format!("k{}", event.key)));
+                WatchEvent {
+                    key,
+                    change: now.map_or(Change::Delete, Change::Put),
+                    revision: event.revision,
+                    created: event.now.map(|pair| pair.create == pair.modified),
+                    previous: Some(event.before.zip(before).map(|(pair, value)| KeyValue {
+                        key,
+                        value,
+                        create: pair.create,
+                        modified: pair.modified,
+                        version: pair.version,
+                        lease: pair.lease,
+                    })),
+                }
+            });
+            let events: Vec<WatchEvent> = events.collect();
+            let kind = if events.is_empty() { ResponseKind::Progress } else { ResponseKind::Events };
+            WatchResponse {
+                events,
+                revision: saying.revision,
+                kind,
+                time: saying.at.0 as i64,
+                error: saying.error.into(),
+            }
+        });
+        let responses: Vec<WatchResponse> = responses.collect();
+        WatchStream {
+            client: self.watcher as i64,
+            key: first,
+            end: RangeEnd::Open,
+            revision: self.from,
+            progress: Progress::Wanted,
+            previous: Previous::Wanted,
+            responses,
+            line: 0,
+        }
+    }
+}
