@@ -60,6 +60,10 @@ _release commit:
 bench-seam:
     cargo run --release -p synod-replica --example seam
 
+# Commands a second through three processes with synced logs: the synod crate beside openraft.
+bench-library *args:
+    cargo run --release --manifest-path bench/library/Cargo.toml --target-dir target -- {{args}}
+
 # One million keys on one member: memory, restart, a large range (docs/figures.md).
 million:
     cargo test --release -p synod-cli --test million -- --ignored --nocapture
@@ -83,7 +87,7 @@ bench-log:
 # Every bit of a log flipped, one at a time; and in living clusters, one for each outcome (docs/figures.md).
 rot:
     cargo test --release -p synod-wal --test rot -- --ignored
-    cargo test --release -p synod-sim --test raft -- --ignored --nocapture
+    cargo test --release -p synod-simulate --test raft -- --ignored --nocapture
 
 # How the checker grows, as docs/checker-growth.svg and as a table (docs/figures.md).
 bench-check:
@@ -106,7 +110,7 @@ sweep protocol="raft" seeds="1000":
 
 # How fast simulated time runs on one core (docs/figures.md).
 bench-sim:
-    cargo run --release -p synod-sim --example speed
+    cargo run --release -p synod-simulate --example speed
 
 # One cluster lives for a simulated year, with every fault again and again (docs/simulator/year-raft.md).
 year protocol="raft" days="365":
@@ -150,7 +154,7 @@ generals:
 
 # The eight shapes of partitions, with three, five and seven replicas (docs/figures.md).
 partitions:
-    cargo test --release -p synod-sim --test partitions -- --nocapture
+    cargo test --release -p synod-simulate --test partitions -- --nocapture
 
 # How long an adversary keeps two duelling proposers from choosing anything (docs/figures.md).
 duel:

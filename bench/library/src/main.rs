@@ -1,0 +1,133 @@
+//! Commands per second through three processes on loopback with synced logs: the `synod` crate beside openraft.
+//!
+//! Short trials find each library's best settings. Then both run in turns, each time on a new cluster.
+
+mod cluster;
+mod counter;
+mod member;
+mod openraft_side;
+mod synod_side;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use clap::{Parser, Subcommand, ValueEnum, value_parser};
+
+use crate::cluster::Settings;
+
+/// Measures commands per second through three processes with synced logs, for synod and for openraft.
+#[derive(Parser)]
+struct Args {
+    /// Measured rounds for each library.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..))]
+    rounds: u64,
+    /// Seconds of each round.
+    #[arg(long, default_value_t = 5, value_parser = value_parser!(u64).range(1..))]
+    seconds: u64,
+    /// The numbers of proposals in flight to try.
+    #[arg(long, default_value = "1024,8192,32768", value_delimiter = ',')]
+    in_flight: Vec<usize>,
+    /// Where to put the logs; it must be on a real disk. Default: beside this program.
+    #[arg(long)]
+    dir: Option<PathBuf>,
+    #[command(subcommand)]
+    role: Option<Role>,
+}
+
+#[derive(Subcommand)]
+enum Role {
+    #[command(hide = true)]
+    Member(member::Args),
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Library {
+    Synod,
+    Openraft,
+}
+
+impl Library {
+    fn name(self) -> &'static str {
+        match self {
+            Library::Synod => "synod",
+            Library::Openraft => "openraft",
+        }
+    }
+}
+
+/// The duration of a trial of one setting.
+const TRIAL: Duration = Duration::from_secs(2);
+
+struct Contender {
+    settings: Settings,
+    rates: Vec<f64>,
+}
+
+impl Contender {
+    /// The lowest, the median and the highest rate.
+    fn summary(&self) -> [f64; 3] {
+        let mut rates = self.rates.clone();
+        rates.sort_by(f64::total_cmp);
+        let last = rates.len() - 1;
+        [rates[0], rates[last / 2].midpoint(rates[last.div_ceil(2)]), rates[last]]
+    }
+}
+
+fn main() -> Result<()> {
+    let args = Args::parse();
+    if let Some(Role::Member(member)) = args.role {
+        return member::run(&member);
+    }
+    let dir = match args.dir {
+        Some(dir) => dir,
+        None => std::env::current_exe()?.parent().context("the program has no directory")?.to_owned(),
+    };
+    let cores = std::thread::available_parallelism()?.get();
+    let measure = |settings: Settings, duration| -> Result<f64> {
+        let rate = cluster::measure(settings, duration, &dir).with_context(|| settings.to_string())?;
+        eprintln!("{settings}: {rate:.0} commands/s");
+        Ok(rate)
+    };
+
+    let mut contenders = Vec::new();
+    for library in [Library::Synod, Library::Openraft] {
+        let mut trials = Vec::new();
+        for threads in [1, cores.max(2)] {
+            for &in_flight in &args.in_flight {
+                let settings = Settings { library, threads, in_flight };
+                trials.push((measure(settings, TRIAL)?, settings));
+            }
+        }
+        let (_, settings) = trials.into_iter().max_by(|a, b| a.0.total_cmp(&b.0)).context("no trial ran")?;
+        contenders.push(Contender { settings, rates: Vec::new() });
+    }
+    for round in 1..=args.rounds {
+        eprintln!("round {round} of {}", args.rounds);
+        for contender in &mut contenders {
+            contender.rates.push(measure(contender.settings, Duration::from_secs(args.seconds))?);
+        }
+    }
+
+    let build = if cfg!(debug_assertions) { "debug" } else { "release" };
+    println!(
+        "Three processes on {cores} cores, synced logs, commands of 16 bytes; {} rounds of {} s, {build} build.\n",
+        args.rounds, args.seconds
+    );
+    println!(
+        "| library | in flight | runtime threads | commands/s (median) | lowest | highest | spread | ratio |"
+    );
+    println!("|---|---:|---:|---:|---:|---:|---:|---:|");
+    let baseline = contenders[1].summary()[1];
+    for contender in &contenders {
+        let Settings { library, threads, in_flight } = contender.settings;
+        let [lowest, median, highest] = contender.summary();
+        println!(
+            "| {} | {in_flight} | {threads} | {median:.0} | {lowest:.0} | {highest:.0} | {:.0} % | {:.2} |",
+            library.name(),
+            (highest - lowest) / median * 100.0,
+            median / baseline
+        );
+    }
+    Ok(())
+}
