@@ -71,3 +71,11 @@ pub(crate) fn sort_out(entries: &[Entry], path: impl Fn(&str) -> String) -> Resu
     contents.snapshots.sort_unstable();
     Ok(contents)
 }
+
+/// Whether a disk holds a segment of a log. Opening one that does not creates an empty log.
+///
+/// # Errors
+/// If the disk cannot be listed.
+pub fn has_log(disk: &dyn crate::Disk) -> std::io::Result<bool> {
+    Ok(disk.list()?.iter().any(|entry| number(&entry.name, "log-").is_some()))
+}

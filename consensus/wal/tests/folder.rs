@@ -163,7 +163,7 @@ fn something_else_stands_in_a_files_place() {
         let (path, kept) = (folder.join(name), folder.join("kept"));
         fs::rename(&path, &kept).expect("it is there");
         fs::create_dir(&path).expect("the name is free");
-        assert!(message(&folder).contains("is a folder, not a regular file"), "{}", message(&folder));
+        assert!(message(&folder).contains("is a directory, not a regular file"), "{}", message(&folder));
         fs::remove_dir(&path).expect("it is empty");
         symlink(&kept, &path).expect("the name is free");
         assert!(message(&folder).contains("is a symbolic link"), "{}", message(&folder));

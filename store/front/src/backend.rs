@@ -136,6 +136,16 @@ pub trait Backend: Send + Sync + 'static {
         false
     }
 
+    /// Whether there has been no leader for longer than a failover should take.
+    fn lacks_leader(&self) -> bool {
+        self.standing().coordinator.is_none()
+    }
+
+    /// Resolves once this member reaches neither a leader nor a quorum.
+    fn isolated(&self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
+
     /// Transfers leadership to `to` and waits until it has taken over. [`Failure::NotLeader`] on any member but the
     /// leader, [`Failure::BadTransferee`] for a target that cannot lead.
     fn move_leader(&self, to: NodeId) -> impl Future<Output = Result<(), Failure>> + Send;

@@ -267,7 +267,8 @@ impl Wire for Signed {
 
 impl Op {
     /// The key that the command with this payload writes, if there is exactly one and it is cheap to find.
-    pub(crate) fn key_of(payload: &[u8]) -> Option<&[u8]> {
+    #[must_use]
+    pub fn key_of(payload: &[u8]) -> Option<&[u8]> {
         let mut payload = payload;
         if let Some((&SIGNED, mut rest)) = payload.split_first() {
             take_slice(&mut rest)?;

@@ -1,6 +1,6 @@
 //! Why a member does not start, or ends without being told to.
 
-use synod_node::Stop;
+use synod::engine::{self, Stop};
 use synod_replica::Halt;
 
 use crate::folder::FolderError;
@@ -68,11 +68,14 @@ pub enum MemberError {
     Panicked(String),
 }
 
-impl From<Stop> for MemberError {
-    fn from(stop: Stop) -> MemberError {
-        match stop {
-            Stop::Removed => MemberError::Removed,
-            Stop::Halted(halt) => halt.into(),
+impl From<engine::Error> for MemberError {
+    fn from(error: engine::Error) -> MemberError {
+        match error {
+            engine::Error::Stop(Stop::Removed) => MemberError::Removed,
+            engine::Error::Stop(Stop::Halted(halt)) => halt.into(),
+            engine::Error::Disk(why) => MemberError::Disk(why),
+            engine::Error::Record { number, error } => MemberError::Record { number, error },
+            engine::Error::Thread(error) => MemberError::Start(error),
         }
     }
 }

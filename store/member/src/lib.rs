@@ -10,14 +10,13 @@
 //! | [`contract`] | the table of each protocol's guarantees |
 //! | `member` | start and shutdown |
 //! | `layout`, `folder`, `identity`, `open` | the data directory, whose it is, and what a replica starts with |
-//! | `turn`, `pacing` | the event loop around the node, which makes all decisions (`synod-node`) |
-//! | `node` | the handle of that loop for the services, and what surrounds it |
-//! | `disk` | the threads for the log and for snapshots |
+//! | `pacing` | when watchers are woken |
+//! | `node` | the store as a service of [`synod::engine`], which has the event loop, the disk threads and the peers |
 //! | [`recover`], [`restore`] | recovery of a lost cluster's data, and a new cluster from a snapshot |
 
 pub mod config;
 pub mod contract;
-mod disk;
+
 mod error;
 mod flag;
 mod folder;
@@ -33,7 +32,6 @@ pub mod protocol;
 pub mod recover;
 pub mod restore;
 mod take_over;
-mod turn;
 
 pub use error::MemberError;
 pub use folder::FolderError;

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod::engine::{self, AppliedFile, Detection, Parts, recovered};
 use synod_core::Config;
 use synod_front::backend::{self, Backend, MemberInfo};
 use synod_front::http::{Front, Scope};
@@ -18,8 +19,7 @@ use synod_front::spans::Tracer;
 use synod_front::tls::PlainText;
 use synod_front::values::{Address, Place};
 use synod_kv::op::MemberAttributes;
-use synod_net::{Listener, PeerListener, PeerSecurity, TlsPort, Transport, listen, listen_unix};
-use synod_node::Node;
+use synod_net::{Listener, PeerListener, PeerSecurity, TlsPort, listen, listen_unix};
 use synod_proxy::witness::signer::WitnessSigner;
 use synod_replica::{CompactionPolicy, Limits};
 use synod_wal::SnapshotFile;
@@ -28,16 +28,16 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::config::Settings;
-use crate::disk::{AppliedFile, DiskThreads};
+
 use crate::error::MemberError;
 use crate::folder::{FolderError, Membership};
 use crate::layout::{self, LayoutLock};
-use crate::node::host::{ServerHost, known_peers};
 use crate::node::machine::SharedMachine;
+use crate::node::service::{StoreService, known_peers};
 use crate::node::{Handle, chores, corruption, joining};
-use crate::open::{Opened, open, options_of, recovered};
-use crate::protocol::{Job, Served};
-use crate::turn::Turn;
+use crate::open::{Opened, open, options_of};
+use crate::protocol::{self, Job, Served};
+
 use crate::{recover, take_over};
 
 /// How long requests in flight may take after the member was asked to stop.
@@ -206,8 +206,8 @@ async fn serve<P: Served>(
     });
     let contract = crate::contract::of(settings.protocol, &settings.protocol_flags);
     let identity = backend::Identity { cluster: membership.cluster, member: membership.member };
-    let node = Handle::new(identity, contract, machine.store.clone(), founders.clone(), infos.collect());
-    let options = options_of::<P>(settings, &membership, &founders, node.0.clock.now())?;
+    let node = Handle::new(identity, P::ORDER, contract, machine.store.clone(), infos.collect());
+    let options = options_of::<P>(settings, &membership, &founders, node.engine().now())?;
     if let Some(signing) = P::signing(&options) {
         let voice = WitnessSigner::new(settings.name.clone(), membership.cluster, signing);
         assert!(node.0.signer.set(Arc::new(voice)).is_ok(), "a member has one voice");
@@ -227,27 +227,43 @@ async fn serve<P: Served>(
     checked.map_err(|wrong| MemberError::Options(format!("{}: {wrong}", settings.data_dir.display())))?;
     let limits = limits_of(settings, config.members.voters.range(..config.id).count());
     let timing = &settings.timing;
-    let node_settings = synod_node::Settings {
+    let node_settings = engine::Settings {
+        detection: if timing.is_election_timeout_set { Detection::Fixed } else { Detection::Adaptive },
+        leader_priority: protocol::leader_priority(&settings.protocol_flags)
+            .map_err(|wrong| MemberError::Options(wrong.to_string()))?,
         request_timeout: P::patience(&settings.protocol_flags) + timing.election_timeout * 2,
         attributes: Some(attributes(settings, &membership, port)),
         first_number: membership.first_number,
         limits,
-        ..synod_node::Settings::timed(timing.heartbeat, timing.election_timeout)
+        ..engine::Settings::timed(timing.heartbeat, timing.election_timeout)
     };
-    let transport = start_transport(settings, &membership, &node, security.clone(), peers);
-    let disk = DiskThreads::start(
-        &settings.name,
-        [&membership.paths.state, settings.wal_dir.as_ref().unwrap_or(&membership.paths.log)],
+    let pages = node.clone();
+    let parts = Parts::<P, _> {
+        name: settings.name.clone(),
+        identity: synod_net::Identity {
+            me: membership.member,
+            cluster: membership.cluster,
+            protocol: settings.protocol.row.name,
+            addresses: membership.own_addresses(&settings.founding.advertised),
+            security: security.clone(),
+        },
+        listeners: peers,
+        pages: Box::new(move |path, query| pages.page(path, query)),
+        config,
+        settings: node_settings,
+        peers: known_peers(&membership),
         log,
-        applied_file,
-        node.inbox().clone(),
-        node.0.disk.clone(),
-    )
-    .map_err(MemberError::Start)?;
-    let known = known_peers(&membership);
-    let host = ServerHost::<P> { transport, disk, shared: node.0.clone(), membership, at_leisure: None };
-    let opened = Node::open(config, node_settings, known, found, machine, host, || node.0.clock.now())?;
-    let mut turning = tokio::spawn(Turn::new(opened, settings.observing.slow_apply).run());
+        applied: applied_file,
+        directories: vec![
+            membership.paths.state.clone(),
+            settings.wal_dir.as_ref().unwrap_or(&membership.paths.log).clone(),
+        ],
+        found,
+        machine,
+        service: StoreService::new(node.0.clone(), membership),
+        slow_apply: settings.observing.slow_apply,
+    };
+    let mut turning = tokio::spawn(node.engine().start(parts)?);
     let (check, checked) = watch::channel(!settings.upkeep.corruption.at_start);
     let checking = async {
         if settings.upkeep.corruption.at_start && node.opened().await {
@@ -269,7 +285,7 @@ async fn serve<P: Served>(
         Err(corrupt) = checking => return Err(MemberError::Join(corrupt)),
         () = told => {}
     }
-    let hand_over = tokio::time::timeout(settings.timing.election_timeout * 2, node.hand_over());
+    let hand_over = tokio::time::timeout(settings.timing.election_timeout * 2, node.engine().hand_over());
     if !matches!(hand_over.await, Ok(Ok(()))) {
         tracing::warn!("could not transfer leadership before stopping");
     }
@@ -283,31 +299,14 @@ async fn serve<P: Served>(
     if let Some(tracer) = &tracer {
         tracer.flush(TRACES_MAX).await;
     }
-    node.stop();
+    node.engine().stop();
     let outcome = flatten(turning.await);
     tracing::info!(name = settings.name, "the member has stopped cleanly");
     outcome
 }
 
-fn flatten(outcome: Result<Result<(), MemberError>, tokio::task::JoinError>) -> Result<(), MemberError> {
-    outcome.unwrap_or_else(|error| Err(MemberError::Panicked(error.to_string())))
-}
-
-fn start_transport(
-    settings: &Settings,
-    membership: &Membership,
-    node: &Handle,
-    security: Arc<PeerSecurity>,
-    listeners: Vec<PeerListener>,
-) -> Transport {
-    let identity = synod_net::Identity {
-        me: membership.member,
-        cluster: membership.cluster,
-        protocol: settings.protocol.row.name,
-        addresses: membership.own_addresses(&settings.founding.advertised),
-        security,
-    };
-    Transport::start(identity, listeners, Arc::new(node.clone()))
+fn flatten(outcome: Result<Result<(), engine::Error>, tokio::task::JoinError>) -> Result<(), MemberError> {
+    Ok(outcome.map_err(|error| MemberError::Panicked(error.to_string()))??)
 }
 
 /// URLs as text. Clients learn the port that the system has chosen.
@@ -386,10 +385,10 @@ fn start_chores(
 ) -> JoinSet<()> {
     let mut chores = JoinSet::new();
     let (mut published, addresses) =
-        (node.0.published.subscribe(), texts(&settings.ports.clients, client_port).join(","));
+        (node.engine().signals(), texts(&settings.ports.clients, client_port).join(","));
     let name = settings.name.clone();
     chores.spawn(async move {
-        if published.wait_for(|published| *published).await.is_ok() {
+        if published.wait_for(|signals| signals.is_published).await.is_ok() {
             // Scripts and tests that start an etcd wait for this line.
             tracing::info!(name, "published this member to the cluster");
             tracing::info!(version = synod_front::service::ETCD_VERSION, "enabled capabilities for version");

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use synod_core::{Index, Members, Protocol, Recovered, Time, Wire};
+use synod_core::{Members, Time};
 use synod_wal::{Identity, Log, LogOptions, RealDisk, Recovery, SnapshotFile};
 
 use crate::config::Settings;
-use crate::disk::AppliedFile;
 use crate::error::MemberError;
 use crate::folder::Membership;
 use crate::layout::{self, log_move};
 use crate::protocol::{OptionSources, Served};
 use crate::restore::FIRST;
+use synod::engine::AppliedFile;
 
 /// The content of the data folder.
 pub(crate) struct Opened {
@@ -91,20 +91,4 @@ pub(crate) fn options_of<P: Served>(
     #[cfg(feature = "mutants")]
     let options = crate::mutant::activate::<P>(&settings.mutant, options)?;
     Ok(options)
-}
-
-/// The decoded records of the log and their snapshot.
-///
-/// `noted` is the last applied index, if it is higher than the log's own.
-pub(crate) fn recovered<P: Protocol>(
-    recovery: Recovery,
-    noted: Index,
-) -> Result<Recovered<P::Record>, MemberError> {
-    let mut records = Vec::with_capacity(recovery.records.len());
-    for (number, bytes) in recovery.records.into_iter().enumerate() {
-        let record = P::Record::decode_all(bytes).map_err(|error| MemberError::Record { number, error })?;
-        records.push(record);
-    }
-    let snapshot = recovery.snapshot.map(|snapshot| snapshot.to_ref());
-    Ok(Recovered { records, snapshot, applied: recovery.applied.max(noted) })
 }

@@ -22,14 +22,14 @@ use synod_replica::{CompactionPolicy, Io, Limits, Opening, Packet, Piece, Replic
 use synod_wal::{Identity, Log, RealDisk};
 
 use crate::config::{self, Invocation, Settings};
-use crate::disk::AppliedFile;
 use crate::error::MemberError;
 use crate::folder::Membership;
 use crate::layout::{Paths, log_move};
 use crate::node::joining;
 use crate::node::machine::SharedMachine;
-use crate::open::{options_of, recovered};
+use crate::open::options_of;
 use crate::protocol::{Job, Served};
+use synod::engine::{AppliedFile, recovered};
 
 /// A cluster of one commits its whole log in far fewer iterations than this, or never.
 const TURNS_MAX: usize = 1_000_000;

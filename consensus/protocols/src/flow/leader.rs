@@ -157,11 +157,11 @@ pub(crate) trait LeaderBased: Compacting {
             let at = self.delivered().next();
             // The state machine is older than the log: a snapshot must come first.
             let Some((decision, term)) = self.decision(at) else { break };
+            let (id, proposals) = (self.id(), &mut self.clients_mut().proposals);
+            if let Some(term) = term {
+                proposals.outlived(term, out);
+            }
             if let Delivery::Batch { batch, .. } = &decision {
-                let (id, proposals) = (self.id(), &mut self.clients_mut().proposals);
-                if let Some(term) = term {
-                    proposals.outlived(term, out);
-                }
                 proposals.delivered(batch, id, out);
             }
             out.deliveries.push(decision);

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use futures_util::stream::{FuturesOrdered, StreamExt as _};
 use synod_api::etcdserverpb as pb;
 use synod_kv::OpError;
 use synod_kv::auth::Touch;
@@ -152,24 +153,40 @@ impl<B: Backend> Service<B> {
         mut inbox: Inbox,
         outbox: Outbox,
     ) -> Result<(), Status> {
-        while let Some(body) = inbox.next().await? {
-            let request: pb::LeaseKeepAliveRequest = decode(body)?;
-            self.allow(Call::Lease, Level::Linearizable)?;
-            if self.is_guarded() {
-                let who = Box::pin(self.identify(metadata)).await?;
-                self.check_lease(&who, Touch::Write, request.id)?;
+        // A client renews all its leases on one stream, and each renewal waits for the log.
+        let (mut renewals, mut is_open) = (FuturesOrdered::new(), true);
+        loop {
+            tokio::select! {
+            biased;
+            Some(response) = renewals.next() => outbox.send(response?).await,
+            body = inbox.next(), if is_open && renewals.len() < RENEWALS_MAX => match body? {
+            Some(body) => renewals.push_back(self.renew(metadata, body)),
+            None => is_open = false,
+            },
+            else => return Ok(()),
             }
-            // The revision is read first, so that a read at that revision surely finds the lease's keys.
-            let header = Some(self.header_now().message());
-            let ttl = self.backend.renew_lease(request.id).await.map_err(Status::from)?.unwrap_or(0);
-            if ttl > 0 {
-                self.metrics.leases_renewed.fetch_add(1, Relaxed);
-            }
-            outbox.send(Payload::encode(&pb::LeaseKeepAliveResponse { header, id: request.id, ttl })).await;
         }
-        Ok(())
+    }
+
+    async fn renew(&self, metadata: &Metadata, body: Bytes) -> Result<Payload, Status> {
+        let request: pb::LeaseKeepAliveRequest = decode(body)?;
+        self.allow(Call::Lease, Level::Linearizable)?;
+        if self.is_guarded() {
+            let who = Box::pin(self.identify(metadata)).await?;
+            self.check_lease(&who, Touch::Write, request.id)?;
+        }
+        // The revision is read first, so that a read at that revision surely finds the lease's keys.
+        let header = Some(self.header_now().message());
+        let ttl = self.backend.renew_lease(request.id).await.map_err(Status::from)?.unwrap_or(0);
+        if ttl > 0 {
+            self.metrics.leases_renewed.fetch_add(1, Relaxed);
+        }
+        Ok(Payload::encode(&pb::LeaseKeepAliveResponse { header, id: request.id, ttl }))
     }
 }
+
+/// Lease renewals in flight on one stream; further requests wait.
+const RENEWALS_MAX: usize = 256;
 
 /// A random positive id.
 fn random_id() -> i64 {

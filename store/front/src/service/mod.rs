@@ -166,7 +166,7 @@ impl<B: Backend> Service<B> {
         metadata: &Metadata,
         body: Bytes,
     ) -> Result<Payload, Status> {
-        if metadata.leader_required && self.backend.standing().coordinator.is_none() {
+        if metadata.leader_required && self.backend.lacks_leader() {
             return Err(status::no_leader());
         }
         if !metadata.extensions.session.is_empty() {
@@ -287,7 +287,7 @@ impl<B: Backend> Service<B> {
         let service = self.clone();
         let Metadata { leader_required, .. } = metadata;
         Box::pin(async move {
-            if leader_required && service.backend.standing().coordinator.is_none() {
+            if leader_required && service.backend.lacks_leader() {
                 return Err(status::no_leader());
             }
             if !matches!(method, Method::Snapshot | Method::HealthWatch | Method::Reflection) {
@@ -309,8 +309,15 @@ impl<B: Backend> Service<B> {
         })
     }
 
-    /// Resolves once there has been no leader for three election timeouts.
+    /// Resolves once this member is isolated, or there has been no leader for three election timeouts.
     async fn leader_lost(&self) {
+        tokio::select! {
+        () = self.backend.isolated() => {}
+        () = self.long_without_leader() => {}
+        }
+    }
+
+    async fn long_without_leader(&self) {
         let mut coordinator = self.backend.coordinator();
         loop {
             if coordinator.wait_for(Option::is_none).await.is_err() {

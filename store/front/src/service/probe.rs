@@ -94,7 +94,7 @@ impl<B: Backend> Service<B> {
         }
         let read = match freshness {
             Freshness::Local => self.read_here(),
-            Freshness::Linearizable if self.backend.standing().coordinator.is_none() => {
+            Freshness::Linearizable if self.backend.lacks_leader() => {
                 return Err("RAFT NO LEADER".to_owned());
             }
             Freshness::Linearizable => self.readable().await,

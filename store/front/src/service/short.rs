@@ -78,9 +78,7 @@ impl<B: Backend> Service<B> {
         let tally = self.metrics.start_call(Method::Put, metadata);
         self.metrics.received_bytes.fetch_add(body.len() as u64, Relaxed);
         let checked = match () {
-            () if metadata.leader_required && self.backend.standing().coordinator.is_none() => {
-                Err(status::no_leader())
-            }
+            () if metadata.leader_required && self.backend.lacks_leader() => Err(status::no_leader()),
             // Under overload most calls end here, so this check comes first and is cheap.
             () if self.backend.is_overloaded() => Err(status::too_many_requests()),
             () => self.check_put(body),

@@ -56,7 +56,7 @@ const HONOURED: &[Flag] = honoured! {
     "initial-cluster-token" = "etcd-cluster",
     /// Milliseconds between a leader's heartbeats
     "heartbeat-interval" = "100",
-    /// Milliseconds without a leader until an election; at least 5 heartbeats
+    /// Milliseconds of silence until the leader is replaced; at least 5 heartbeats. If not set, it adapts to the network, from 3 heartbeats up to the default
     "election-timeout" = "1000",
     /// Applied commands between two snapshots; see also --snapshot-bytes
     "snapshot-count" = "10000",

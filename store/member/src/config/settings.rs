@@ -63,6 +63,8 @@ pub struct Timing {
     pub heartbeat: Duration,
     /// The election timeout.
     pub election_timeout: Duration,
+    /// Whether the operator has set it; otherwise the failure detector may suspect the leader sooner.
+    pub is_election_timeout_set: bool,
 }
 
 /// When the state is saved, and the log begun anew.
@@ -134,7 +136,11 @@ impl Timing {
             )));
         }
         let span = |ms: i64| Duration::from_millis(ms.unsigned_abs());
-        Ok(Timing { heartbeat: span(heartbeat), election_timeout: span(election) })
+        Ok(Timing {
+            heartbeat: span(heartbeat),
+            election_timeout: span(election),
+            is_election_timeout_set: values.is_set("election-timeout"),
+        })
     }
 }
 

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use synod_net::{Certificate, PeerTls, PortTls};
 use synod_front::values::{Address, ConfigError, Scheme};
+use synod_net::{Certificate, PeerTls, PortTls};
 use synod_tls::choices::Choices;
 use synod_tls::client::ClientFiles;
 use synod_tls::server::ServerFiles;

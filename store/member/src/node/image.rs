@@ -15,7 +15,7 @@ use synod_kv::snapshot::FrozenStore;
 use synod_net::priority;
 use tokio::sync::mpsc;
 
-use super::inbox::Answer;
+type Answer<T> = tokio::sync::oneshot::Sender<Result<T, Failure>>;
 
 /// The highest niceness: a snapshot is never urgent, and keeps a core busy until it is complete.
 const IDLE: i32 = 19;

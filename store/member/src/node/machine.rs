@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use parking_lot::RwLock;
-use synod_core::{Merging, Tuning, Audience, Command, Index, Machine, NodeId, Order, SnapshotRef, Stamp};
+use synod_core::{Audience, Command, Index, Machine, Merging, NodeId, Order, SnapshotRef, Stamp, Tuning};
 use synod_front::backend::SharedStore;
 use synod_kv::Store;
 use synod_kv::op::Reply;
@@ -43,23 +43,21 @@ impl Machine for SharedMachine {
     type Reply = Reply;
     type Frozen = Frozen;
 
+    fn tuning(&mut self) -> Option<&mut dyn Tuning> {
+        Some(self)
+    }
 
+    fn merging(&mut self) -> Option<&mut dyn Merging<Reply, Frozen>> {
+        Some(self)
+    }
 
-
-    fn tuning(&mut self) -> Option<&mut dyn Tuning> { Some(self) }
-
-fn merging(&mut self) -> Option<&mut dyn Merging<Reply, Frozen>> { Some(self) }
-
-fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
+    fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
         self.store.write().apply(at, command, audience)
     }
 
     fn is_unknown(reply: &Reply) -> bool {
         Store::is_unknown(reply)
     }
-
-
-
 
     fn freeze(&self) -> Frozen {
         self.store.read().freeze()
@@ -90,7 +88,6 @@ impl Tuning for SharedMachine {
     fn superseded_bytes(&self) -> u64 {
         self.store.read().superseded_bytes()
     }
-
 }
 
 impl Merging<Reply, Frozen> for SharedMachine {
@@ -105,13 +102,12 @@ impl Merging<Reply, Frozen> for SharedMachine {
     fn merge(&self, other: &SnapshotRef, at: Index) -> io::Result<Frozen> {
         self.store.read().merge(other, at)
     }
-
 }
 
 impl Application for SharedMachine {
-type State = Store;
+    type State = Store;
 
-fn with_state<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R {
+    fn with_state<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R {
         work(&mut self.store.write())
     }
 }

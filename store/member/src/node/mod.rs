@@ -1,30 +1,28 @@
-//! The server's side of the node: the handle for the services, and the node's host.
+//! The store on the engine: the handle for the services, and what surrounds it.
 //!
-//! [`Handle`] queues events in the `inbox` and waits for responses; the event loop is [`crate::turn`], and `shared` holds
-//! what both use. `host` connects the node to disk, peers and clients, `machine` to the store; `chores` has the
-//! background tasks.
+//! [`Handle`] passes the services' requests to the engine. `service` is the store's part of the event loop, `machine` the
+//! store as its state machine, and `shared` what both sides use; `chores` has the background tasks.
 
 pub(crate) mod chores;
-pub(crate) mod clock;
 pub(crate) mod corruption;
 mod founder;
-pub(crate) mod host;
 pub(crate) mod image;
-pub(crate) mod inbox;
 pub(crate) mod joining;
 pub(crate) mod machine;
 mod numbers;
 mod payloads;
 mod peer_port;
+pub(crate) mod service;
 pub(crate) mod shared;
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::{Mutex, RwLock};
+use synod::engine::{self, Engine, Failure, MemberChange, MemberReply, MemberRequest, PAYLOAD_BYTES_MAX};
 use synod_api::Method;
-use synod_core::{Members, NodeId, Role};
+use synod_core::Machine as _;
+use synod_core::{NodeId, Order};
 use synod_front::backend::{Backend, Identity, Image, LeaseTime, MemberInfo, SharedStore, Standing, Waiter};
 use synod_front::background::{AT_A_TIME, run_if_large};
 use synod_front::call::admission::{Admission, PROPOSALS_MAX};
@@ -35,16 +33,11 @@ use synod_front::contract::Contract;
 use synod_front::metrics::Page;
 use synod_front::options::Options;
 use synod_kv::op::Op;
-use synod_node::{Failure, MemberChange, MemberReply, MemberRequest};
+
 use synod_proxy::witness;
 use tokio::sync::{oneshot, watch};
 
-use self::clock::Clock;
-use self::inbox::{Answer, Event, Inbox};
 use self::shared::Shared;
-
-/// Bytes of a replicated write; a larger one would exceed a peer message, and is refused.
-const PAYLOAD_BYTES_MAX: usize = synod_net::FRAME_BYTES_MAX - (1 << 20);
 
 /// The services' handle of the node; cheap to clone.
 #[derive(Clone)]
@@ -53,62 +46,32 @@ pub(crate) struct Handle(pub(crate) Arc<Shared>);
 impl Handle {
     pub(crate) fn new(
         identity: Identity,
+        order: Order,
         contract: Contract,
         store: SharedStore,
-        members: Members,
         founders: Vec<MemberInfo>,
     ) -> Handle {
-        let standing = Standing {
-            role: Role::Follower,
-            leader: None,
-            coordinator: None,
-            term: 0,
-            decided: 0,
-            applied: 0,
-            disk_bytes: 0,
-        };
         Handle(Arc::new(Shared {
+            engine: Engine::new(),
             identity,
-            clock: Clock::start(),
+            order,
             contract,
             store,
-            inbox: Arc::default(),
             admission: Arc::new(Admission::new(PROPOSALS_MAX)),
-            standing: Mutex::new(standing),
-            members: RwLock::new(members),
-            joining: RwLock::default(),
             founders,
-            coordinator: watch::Sender::new(None),
             stopping: watch::Sender::new(false),
-            opened: watch::Sender::new(false),
-            published: watch::Sender::new(false),
-            is_disk_stalled: AtomicBool::new(false),
             scrubbed: watch::Sender::new(0),
             wakers: Arc::default(),
             signer: OnceLock::new(),
-            disk: Arc::default(),
-            peers: RwLock::default(),
-            leader_changes: AtomicU64::new(0),
-            leases_expired: AtomicU64::new(0),
-            slow_applies: AtomicU64::new(0),
         }))
     }
 
-    pub(crate) fn inbox(&self) -> &Arc<Inbox> {
-        &self.0.inbox
-    }
-
-    /// Sends a request to the node and waits for the response.
-    async fn ask_node<T>(&self, event: impl FnOnce(Answer<T>) -> Event) -> Result<T, Failure> {
-        let (answer, answered) = oneshot::channel();
-        if self.0.inbox.push(event(answer)).is_err() {
-            return Err(Failure::Stopped);
-        }
-        answered.await.unwrap_or(Err(Failure::Stopped))
+    pub(crate) fn engine(&self) -> &Engine<Waiter> {
+        &self.0.engine
     }
 
     async fn ask_leader(&self, ask: MemberRequest) -> Result<Option<(Duration, i64)>, Failure> {
-        match self.ask_node(|answer| Event::Request(ask, answer)).await? {
+        match self.engine().request(ask).await? {
             MemberReply::Lives { remaining, granted } => Ok(Some((remaining, granted))),
             MemberReply::NoLease => Ok(None),
             MemberReply::NotLeader => Err(Failure::NotLeader),
@@ -117,25 +80,14 @@ impl Handle {
         }
     }
 
-    /// Transfers leadership, if this member leads and another one can take over.
-    pub(crate) async fn hand_over(&self) -> Result<(), Failure> {
-        self.ask_node(Event::HandOver).await
-    }
-
     /// Waits until the client port may open; false if the member stops first.
     pub(crate) async fn opened(&self) -> bool {
-        let (mut opened, mut stopping) = (self.0.opened.subscribe(), self.0.stopping.subscribe());
+        let (mut opened, mut stopping) = (self.engine().signals(), self.0.stopping.subscribe());
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => false,
-            opened = opened.wait_for(|open| *open) => opened.is_ok(),
+            opened = opened.wait_for(|signals| signals.is_open) => opened.is_ok(),
         }
-    }
-
-    /// Stops the node after the events queued so far.
-    pub(crate) fn stop(&self) {
-        // The node may have ended already.
-        let _ = self.0.inbox.push(Event::Stop);
     }
 }
 
@@ -155,16 +107,28 @@ impl Backend for Handle {
     fn place(&self) -> Place {
         match self.0.store.read().vector() {
             Some(vector) => Place::Vector(vector.clone()),
-            None => Place::Index(self.0.standing.lock().applied),
+            None => Place::Index(self.engine().standing().applied),
         }
     }
 
     async fn reach(&self, places: Vec<Place>) -> Result<(), Failure> {
-        self.ask_node(|answer| Event::Reach(places, answer)).await
+        self.engine().reach(places).await
     }
 
     fn standing(&self) -> Standing {
-        *self.0.standing.lock()
+        let engine::Standing { role, leader, coordinator, term, decided, applied, .. } =
+            self.engine().standing();
+        let disk_bytes = self.engine().disk_numbers().directory_bytes.load(Relaxed);
+        Standing { role, leader, coordinator, term, decided, applied, disk_bytes }
+    }
+
+    fn lacks_leader(&self) -> bool {
+        self.engine().standing().lacks_leader
+    }
+
+    async fn isolated(&self) {
+        // The engine's handle keeps the sender alive.
+        let _ = self.engine().signals().wait_for(|signals| signals.is_isolated).await;
     }
 
     fn submit(&self, op: Op, waiter: Waiter) {
@@ -180,7 +144,7 @@ impl Backend for Handle {
             return waiter.complete(Err(failure));
         }
         let bytes = payload.len();
-        if let Err(Event::Propose { waiter, .. }) = self.0.inbox.push(Event::Propose { payload, waiter }) {
+        if let Err(waiter) = self.engine().propose(payload, waiter) {
             self.0.admission.leave(bytes);
             waiter.complete(Err(Failure::Stopped));
         }
@@ -191,7 +155,7 @@ impl Backend for Handle {
     }
 
     async fn fence(&self) -> Result<(), Failure> {
-        self.ask_node(Event::Fence).await
+        self.engine().barrier().await
     }
 
     async fn compacted(&self, revision: i64) -> Result<(), Failure> {
@@ -213,7 +177,7 @@ impl Backend for Handle {
     }
 
     async fn leases(&self) -> Result<Vec<i64>, Failure> {
-        let now = self.0.clock.now();
+        let now = self.engine().now();
         let (mut timed, mut last) = (Vec::new(), i64::MIN);
         loop {
             let before = timed.len();
@@ -238,25 +202,19 @@ impl Backend for Handle {
     }
 
     async fn change_members(&self, change: MemberChange) -> Result<(), Failure> {
-        match self.ask_node(|answer| Event::Request(MemberRequest::Change(change), answer)).await? {
-            MemberReply::Changed => Ok(()),
-            MemberReply::Declined(why) => Err(why.into()),
-            MemberReply::NotLeader | MemberReply::NoLease | MemberReply::Lives { .. } => {
-                Err(Failure::NotLeader)
-            }
-        }
+        self.engine().change_members(change).await
     }
 
     fn is_disk_stalled(&self) -> bool {
-        self.0.is_disk_stalled.load(Ordering::Relaxed)
+        self.engine().standing().is_disk_stalled
     }
 
     async fn move_leader(&self, to: NodeId) -> Result<(), Failure> {
-        self.ask_node(|answer| Event::MoveLeader(to, answer)).await
+        self.engine().move_leader(to).await
     }
 
     fn members(&self) -> Vec<MemberInfo> {
-        let members = self.0.members.read();
+        let members = self.engine().members();
         let store = self.0.store.read();
         members.all().map(|id| self.0.describe(&store, id, members.learners.contains(&id))).collect()
     }
@@ -268,16 +226,24 @@ impl Backend for Handle {
     }
 
     fn coordinator(&self) -> watch::Receiver<Option<NodeId>> {
-        self.0.coordinator.subscribe()
+        self.engine().coordinator()
     }
 
     async fn snapshot(&self) -> Result<Image, Failure> {
-        self.ask_node(Event::Image).await
+        let ((answer, answered), shared) = (oneshot::channel(), self.0.clone());
+        self.engine().between_batches(move || {
+            let store = shared.store.read().freeze();
+            match shared.order {
+                Order::Total => image::stream_for_etcd(store, shared.engine.standing().term, answer),
+                // etcd's files have no place for the data that resolves concurrent writes.
+                Order::Causal => image::stream(store, answer),
+            }
+        });
+        answered.await.unwrap_or(Err(Failure::Stopped))
     }
 
     fn nudge(&self) {
-        // The node may have ended.
-        let _ = self.0.inbox.push(Event::Nudge);
+        self.engine().wake();
     }
 
     fn wakers(&self) -> &Arc<WatchWakers> {

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use synod_net::PeerNumbers;
 use synod_front::metrics::{Kind, Page};
 use synod_front::unlabelled;
+use synod_net::PeerNumbers;
 
 use super::shared::Shared;
 
@@ -13,19 +13,20 @@ type Read = fn(&PeerNumbers) -> u64;
 
 /// Writes all of these metrics.
 pub(super) fn write(shared: &Shared, page: &mut Page) {
-    let standing = *shared.standing.lock();
+    let engine = &shared.engine;
+    let (standing, counters, disk) = (engine.standing(), engine.counters(), engine.disk_numbers());
     let flag = u8::from;
     let leads = standing.leader == Some(shared.identity.member);
-    let learner = shared.members.read().learners.contains(&shared.identity.member);
+    let learner = engine.members().learners.contains(&shared.identity.member);
     unlabelled! { page;
         /// Whether or not a leader exists. 1 is existence, 0 is not.
-        gauge "etcd_server_has_leader" = flag(standing.coordinator.is_some());
+        gauge "etcd_server_has_leader" = flag(!standing.lacks_leader);
         /// Whether or not this member is a leader. 1 if is, 0 otherwise.
         gauge "etcd_server_is_leader" = flag(leads);
         /// Whether or not this member is a learner. 1 if is, 0 otherwise.
         gauge "etcd_server_is_learner" = flag(learner);
         /// The number of leader changes seen.
-        counter "etcd_server_leader_changes_seen_total" = shared.leader_changes.load(Relaxed);
+        counter "etcd_server_leader_changes_seen_total" = counters.leader_changes.load(Relaxed);
         /// The total number of consensus proposals committed.
         gauge "etcd_server_proposals_committed_total" = standing.decided;
         /// The total number of consensus proposals applied.
@@ -33,23 +34,33 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         /// Proposals accepted and not answered yet.
         gauge "synod_proposals_in_flight" = shared.admission.pending();
         /// Whether the disk has completed no write for two election timeouts. 1 if so, 0 otherwise.
-        gauge "synod_disk_stalled" = flag(shared.is_disk_stalled.load(Relaxed));
+        gauge "synod_disk_stalled" = flag(standing.is_disk_stalled);
+        /// Whether this member reaches neither a leader nor a quorum. 1 if so, 0 otherwise.
+        gauge "synod_isolated" = flag(standing.is_isolated);
+        /// How often this member has suspected its leader.
+        counter "synod_leader_suspicions_total" = counters.leader_suspicions.load(Relaxed);
+        /// How often a peer that was suspected for its silence was alive.
+        counter "synod_false_suspicions_total" = counters.false_suspicions.load(Relaxed);
+        /// The silence after which this member suspects its leader.
+        gauge "synod_failure_timeout_seconds" = counters.failure_timeout_micros.load(Relaxed) as f64 / 1e6;
+        /// How often this member has moved leadership to a better placed one.
+        counter "synod_leader_handovers_total" = counters.handovers.load(Relaxed);
         /// The total number of expired leases.
-        counter "etcd_debugging_server_lease_expired_total" = shared.leases_expired.load(Relaxed);
+        counter "etcd_debugging_server_lease_expired_total" = counters.leases_expired.load(Relaxed);
         /// The total number of slow apply requests (likely overloaded from slow disk).
-        counter "etcd_server_slow_apply_total" = shared.slow_applies.load(Relaxed);
+        counter "etcd_server_slow_apply_total" = counters.slow_applies.load(Relaxed);
         /// The latency distributions of fsync called by WAL.
-        histogram "etcd_disk_wal_fsync_duration_seconds" = &shared.disk.log_sync;
+        histogram "etcd_disk_wal_fsync_duration_seconds" = &disk.log_sync;
         // There is no second store on disk to commit to: a write waits for the log only.
         /// The latency distributions of commit called by backend: here the log's.
-        histogram "etcd_disk_backend_commit_duration_seconds" = &shared.disk.log_sync;
+        histogram "etcd_disk_backend_commit_duration_seconds" = &disk.log_sync;
         /// The latency distribution of backend snapshots.
-        histogram "etcd_disk_backend_snapshot_duration_seconds" = &shared.disk.snapshot_save;
+        histogram "etcd_disk_backend_snapshot_duration_seconds" = &disk.snapshot_save;
         /// Total number of bytes written in WAL.
-        counter "etcd_disk_wal_write_bytes_total" = shared.disk.log_bytes.load(Relaxed);
+        counter "etcd_disk_wal_write_bytes_total" = disk.log_bytes.load(Relaxed);
     }
 
-    let peers = shared.peers.read();
+    let peers = engine.peer_numbers();
     let me = format!("{:x}", shared.identity.member.0);
     let names: Vec<String> = peers.iter().map(|(id, _)| format!("{:x}", id.0)).collect();
     let figures: [(&str, Kind, &str, &str, Read); 3] = [

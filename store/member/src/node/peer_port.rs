@@ -1,48 +1,30 @@
-//! The node behind the peer port: queues what peers send, and writes the port's HTTP pages.
+//! The HTTP pages of the peer port.
 
 use std::sync::Once;
 
-use synod_net::{Answering, Inbound};
-use bytes::Bytes;
-use synod_core::NodeId;
 use synod_front::backend::{Backend, MemberInfo};
 use synod_front::service::ETCD_VERSION;
 use synod_kv::op::MemberAttributes;
-use synod_node::{Greeting, LinkEvent, Rejection};
-use tokio::sync::oneshot;
+use synod_net::Answering;
 
 use super::Handle;
-use super::inbox::Event;
 
 /// The page with a hash of this member's history, for the other members.
 pub(super) const HASH_PAGE: &str = "/members/hashkv";
 
-/// The node may have ended; its events are then dropped.
-impl Inbound for Handle {
-    fn admit(&self, greeting: Greeting, answer: oneshot::Sender<Result<(), Rejection>>) {
-        let _ = self.inbox().push(Event::Greeting(greeting, answer));
-    }
-
-    fn link(&self, peer: NodeId, event: LinkEvent) {
-        let _ = self.inbox().push(Event::Link(peer, event));
-    }
-
-    fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>) {
-        let _ = self.inbox().push(Event::Peer(from, std::mem::take(messages)));
-    }
-
-    fn page(&self, path: &str, query: &str) -> Option<Answering> {
-if path.starts_with("/raft") {
-        // etcd retries many times a second.
-        static WARNED: Once = Once::new();
-        WARNED.call_once(|| {
+impl Handle {
+    pub(crate) fn page(&self, path: &str, query: &str) -> Option<Answering> {
+        if path.starts_with("/raft") {
+            // etcd retries many times a second.
+            static WARNED: Once = Once::new();
+            WARNED.call_once(|| {
             tracing::warn!(
                 "a member of etcd is connecting to the peer port: etcd and Synod cannot be mixed in one cluster; \
                  move the data with `synod migrate`"
             );
         });
-    }
-    let body = match path {
+        }
+        let body = match path {
             "/version" => self.version_json(),
             "/members" => self.members_json(),
             "/synod/cluster" => self.cluster_json(),
@@ -54,19 +36,16 @@ if path.starts_with("/raft") {
         };
         Some(Box::pin(std::future::ready(body)))
     }
-}
 
-impl Handle {
     fn version_json(&self) -> String {
         let minor = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(minor, _)| minor);
         format!("{{\"etcdserver\":\"{ETCD_VERSION}\",\"etcdcluster\":\"{minor}.0\"}}")
     }
 
-
     fn cluster_json(&self) -> String {
         let mut members = self.members();
         let store = self.0.store.read();
-        members.extend(self.0.joining.read().iter().map(|id| self.0.describe(&store, *id, false)));
+        members.extend(self.engine().joining().iter().map(|id| self.0.describe(&store, *id, false)));
         let described = |member: &MemberInfo| {
             let started = store.members().get(&member.id.0).is_some_and(MemberAttributes::has_started);
             serde_json::json!({

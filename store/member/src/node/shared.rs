@@ -1,12 +1,10 @@
 //! What the node's task and the services share.
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
-use synod_net::PeerNumbers;
-use parking_lot::{Mutex, RwLock};
-use synod_core::{Members, NodeId};
-use synod_front::backend::{Identity, MemberInfo, SharedStore, Standing};
+use synod::engine::Engine;
+use synod_core::{NodeId, Order};
+use synod_front::backend::{Identity, MemberInfo, SharedStore, Waiter};
 use synod_front::call::admission::Admission;
 use synod_front::call::wakers::WatchWakers;
 use synod_front::contract::Contract;
@@ -14,41 +12,22 @@ use synod_kv::Store;
 use synod_proxy::witness::signer::WitnessSigner;
 use tokio::sync::watch;
 
-use super::clock::Clock;
-use super::inbox::Inbox;
-use crate::disk::DiskNumbers;
-
-/// The state shared by the node's task and the services.
+/// The state shared by the event loop and the services.
 pub(crate) struct Shared {
+    pub(crate) engine: Engine<Waiter>,
     pub(crate) identity: Identity,
-    pub(crate) clock: Clock,
+    pub(crate) order: Order,
     pub(crate) contract: Contract,
     pub(crate) store: SharedStore,
-    pub(crate) inbox: Arc<Inbox>,
     pub(crate) admission: Arc<Admission>,
-    pub(crate) standing: Mutex<Standing>,
-    pub(crate) members: RwLock<Members>,
-    /// Members whose addition is in progress: the protocol may need them to commit it.
-    pub(crate) joining: RwLock<Vec<NodeId>>,
     /// The initial members, used until they have published their names and URLs.
     pub(crate) founders: Vec<MemberInfo>,
-    pub(crate) coordinator: watch::Sender<Option<NodeId>>,
     pub(crate) stopping: watch::Sender<bool>,
-    /// Whether clients may read this member's state ([`Opening`](synod_replica::Opening)).
-    pub(crate) opened: watch::Sender<bool>,
-    /// Whether the cluster knows this member's name and URLs.
-    pub(crate) published: watch::Sender<bool>,
-    pub(crate) is_disk_stalled: AtomicBool,
     /// The last compaction whose memory has been freed.
     pub(crate) scrubbed: watch::Sender<i64>,
     pub(crate) wakers: Arc<WatchWakers>,
     /// Set once, for a protocol with keys.
     pub(crate) signer: OnceLock<Arc<WitnessSigner>>,
-    pub(crate) disk: Arc<DiskNumbers>,
-    pub(crate) peers: RwLock<Vec<(NodeId, Arc<PeerNumbers>)>>,
-    pub(crate) leader_changes: AtomicU64,
-    pub(crate) leases_expired: AtomicU64,
-    pub(crate) slow_applies: AtomicU64,
 }
 
 impl Shared {

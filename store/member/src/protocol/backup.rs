@@ -6,7 +6,7 @@ use synod_front::contract::{Cell, Offer};
 use synod_front::values::ConfigError;
 use synod_protocols::backup::{AfterLoss, Options, PrimaryBackup, Replication};
 
-use super::{Chosen, OptionSources, Served, Variant};
+use super::{Chosen, LEADER_PRIORITY, OptionSources, Served, Variant};
 use crate::flag::Flag;
 
 const REPLICATION: &[(&str, Replication)] = &[("sync", Replication::Sync), ("async", Replication::Async)];
@@ -29,6 +29,7 @@ impl Served for PrimaryBackup {
             "refuse",
             "Linearizable reads after a failover that may have lost writes (async): refuse or serve",
         ),
+        LEADER_PRIORITY,
     ];
     const VARIANTS: &'static [Variant] = &[
         Variant { name: "sync", flags: &[("replication", "sync")] },
@@ -39,7 +40,7 @@ impl Served for PrimaryBackup {
         flags.word("replication", REPLICATION)?;
         flags.word("after-loss", AFTER_LOSS)?;
         backup_timeout(flags)?;
-        Ok(())
+        super::leader_priority(flags).map(drop)
     }
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {

@@ -37,6 +37,12 @@ impl Chosen {
         Ok(chosen)
     }
 
+    /// Whether the protocol has this flag.
+    #[must_use]
+    pub fn has(&self, flag: &str) -> bool {
+        self.0.contains_key(flag)
+    }
+
     /// The value as text.
     ///
     /// # Panics

@@ -40,8 +40,8 @@ pub trait Served: Described + Send + 'static {
     ///
     /// # Errors
     /// One sentence for the first error.
-    fn check(_flags: &Chosen) -> Result<(), ConfigError> {
-        Ok(())
+    fn check(flags: &Chosen) -> Result<(), ConfigError> {
+        leader_priority(flags).map(drop)
     }
 
     /// The protocol's options, from the member's settings.
@@ -113,6 +113,21 @@ const LEASE_READS: Flag = Flag::honoured(
     "false",
     "Serve linearizable reads under the leader's lease; clock rates must differ by at most 10%",
 );
+
+/// For protocols whose leader can hand over to any member.
+const LEADER_PRIORITY: Flag = Flag::honoured(
+    "leader-priority",
+    "0",
+    "Leadership moves to the healthy member with the highest priority, from 0 to 1000000",
+);
+
+/// The value of `--leader-priority`; 0 for a protocol without it.
+pub(crate) fn leader_priority(flags: &Chosen) -> Result<u64, ConfigError> {
+    match flags.has(LEADER_PRIORITY.name) {
+        true => flags.integer(LEADER_PRIORITY.name, 0, 1_000_000).map(i64::unsigned_abs),
+        false => Ok(0),
+    }
+}
 
 /// A setting of a protocol's flags that changes its guarantees.
 #[derive(Clone, Copy, Debug)]

@@ -4,16 +4,17 @@ use synod_front::contract::Offer;
 use synod_front::values::ConfigError;
 use synod_protocols::multipaxos::{MultiPaxos, Options};
 
-use super::{Chosen, LEASE_READS, OptionSources, Served};
+use super::{Chosen, LEADER_PRIORITY, LEASE_READS, OptionSources, Served};
 use crate::flag::Flag;
 
 impl Served for MultiPaxos {
-    const FLAGS: &'static [Flag] = &[LEASE_READS];
+    const FLAGS: &'static [Flag] = &[LEASE_READS, LEADER_PRIORITY];
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
         let mut options =
             Options::timed(from.settings.timing.heartbeat, from.settings.timing.election_timeout);
         options.lease_reads = from.settings.protocol_flags.switch(LEASE_READS.name)?;
+        options.seals = true;
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
         Ok(options)
     }

@@ -5,7 +5,7 @@ use synod_front::contract::Offer;
 use synod_front::values::ConfigError;
 use synod_protocols::raft::{Options, Raft, Record};
 
-use super::{Chosen, LEASE_READS, OptionSources, Served};
+use super::{Chosen, LEADER_PRIORITY, LEASE_READS, OptionSources, Served};
 use crate::flag::Flag;
 
 impl Served for Raft {
@@ -21,6 +21,7 @@ impl Served for Raft {
             "At startup, wait only a few heartbeats for a leader, not a full election timeout",
         ),
         LEASE_READS,
+        LEADER_PRIORITY,
     ];
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {

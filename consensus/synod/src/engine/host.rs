@@ -1,103 +1,85 @@
-//! The server as the node's host: peers over TCP, the log on its own thread, clients that wait on channels.
+//! The engine as the node's host: peers over TCP, the log on its own thread, clients that wait on channels.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use synod_net::{Channel, Transport};
-use synod_core::{Index, Lsn, NodeId, Protocol, SnapshotRef, Wire};
-use synod_front::backend::Waiter;
-use synod_front::outcome::Outcome;
-use synod_front::values::Address;
-use synod_kv::op::Reply;
-use synod_kv::snapshot::FrozenStore as Frozen;
+use synod_core::{Index, Lsn, Machine, NodeId, Protocol, SnapshotRef, Wire};
+use synod_net::{Address, Channel, Transport};
 use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report};
 use synod_replica::{Io, Packet, Piece};
 
+use super::Service;
+use super::disk::DiskThreads;
+use super::handle::Shared;
 use super::inbox::Answer;
-use super::machine::SharedMachine;
-use super::shared::Shared;
-use crate::disk::DiskThreads;
-use crate::folder::Membership;
+
+type Frozen<S> = <<S as Service>::Machine as Machine>::Frozen;
 
 /// The environment of one node.
-pub(crate) struct ServerHost<P: Protocol> {
-    pub(crate) transport: Transport,
-    pub(crate) disk: DiskThreads<P::Record, Frozen>,
-    pub(crate) shared: Arc<Shared>,
-    /// The content of the identity file.
-    pub(crate) membership: Membership,
+pub(super) struct EngineHost<P: Protocol, S: Service> {
+    pub(super) transport: Transport,
+    pub(super) disk: DiskThreads<P::Record, Frozen<S>>,
+    pub(super) shared: Arc<Shared<S::Writer>>,
+    pub(super) service: S,
     /// When the oldest message of low priority was queued that may not have been sent yet.
-    pub(crate) at_leisure: Option<Instant>,
+    pub(super) at_leisure: Option<Instant>,
 }
 
-/// What the identity file knows of the peers.
-pub(crate) fn known_peers(membership: &Membership) -> KnownPeers {
-    let texts = |(id, urls): (NodeId, Vec<Address>)| (id, urls.iter().map(Address::to_string).collect());
-    KnownPeers {
-        addresses: membership.addresses().into_iter().map(texts).collect(),
-        levels: membership.levels.clone(),
-    }
-}
-
-impl<P: Protocol> Host<P, SharedMachine> for ServerHost<P> {
+impl<P: Protocol, S: Service> Host<P, S::Machine> for EngineHost<P, S> {
     fn post(&mut self, to: NodeId, envelope: Envelope<P::Message>) {
-        self.transport.send(to, Channel::Messages, |out| envelope.encode(out));
+        let channel = if matches!(envelope, Envelope::Beat(_)) { Channel::Beats } else { Channel::Messages };
+        self.transport.send(to, channel, |out| envelope.encode(out));
     }
 
     fn set_peers(&mut self, peers: &KnownPeers, barred: &BTreeSet<NodeId>) {
-        let parse =
-            |urls: &[String]| urls.iter().filter_map(|url| Address::parse("peer-urls", url).ok()).collect();
-        let mut addresses: BTreeMap<NodeId, Vec<Address>> =
-            peers.addresses.iter().map(|(id, urls)| (*id, parse(urls))).collect();
-        addresses.retain(|_, urls| !urls.is_empty());
-        let has_moved = addresses != self.membership.addresses();
-        if has_moved {
-            tracing::info!(peers = addresses.len(), "the peers' addresses have changed");
-            self.membership.peers.clone_from(&addresses);
-        }
-        if has_moved || peers.levels != self.membership.levels {
-            self.membership.levels.clone_from(&peers.levels);
-            let membership = self.membership.clone();
+        if let Some(save) = self.service.save_peers(peers) {
             // After a crash without them, they are learned again from the log and from the peers.
             self.disk.in_background(move || {
-                if let Err(error) = membership.save() {
+                if let Err(error) = save() {
                     tracing::error!(%error, "cannot save the peers' addresses");
                 }
             });
         }
-        addresses.retain(|id, _| !barred.contains(id));
+        let parse =
+            |urls: &[String]| urls.iter().filter_map(|url| Address::parse("peer-urls", url).ok()).collect();
+        let mut addresses: BTreeMap<NodeId, Vec<Address>> =
+            peers.addresses.iter().map(|(id, urls)| (*id, parse(urls))).collect();
+        let mut cluster = self.shared.cluster.write();
+        cluster.addresses.clone_from(&addresses);
+        addresses.retain(|id, urls| !urls.is_empty() && !barred.contains(id));
         self.transport.set_peers(&addresses);
-        *self.shared.peers.write() = self.transport.numbers();
+        cluster.links = self.transport.numbers();
     }
 
     fn report(&mut self, report: Report<'_>) {
+        let counters = &self.shared.counters;
         match report {
             Report::Members { in_force, latest } => {
-                self.shared.members.write().clone_from(in_force);
-                *self.shared.joining.write() = latest.all().filter(|id| !in_force.contains(*id)).collect();
+                let mut cluster = self.shared.cluster.write();
+                cluster.in_force.clone_from(in_force);
+                cluster.joining = latest.all().filter(|id| !in_force.contains(*id)).collect();
             }
-            Report::Expiring(..) => drop(self.shared.leases_expired.fetch_add(1, Relaxed)),
-            Report::Published => drop(self.shared.published.send_replace(true)),
+            Report::Published => self.shared.signals.send_modify(|signals| signals.is_published = true),
+            Report::Expiring(..) => _ = counters.leases_expired.fetch_add(1, Relaxed),
+            Report::LeaderSuspected => _ = counters.leader_suspicions.fetch_add(1, Relaxed),
+            Report::FalseSuspicion => _ = counters.false_suspicions.fetch_add(1, Relaxed),
+            Report::HandingOver => _ = counters.handovers.fetch_add(1, Relaxed),
             Report::Proposed(_) | Report::Refused(..) | Report::Declined(_) | Report::Configured(..) => {}
         }
     }
 }
 
 /// A receiver may be gone, which needs no action.
-impl<P: Protocol> Callers for ServerHost<P> {
-    type Reply = Reply;
-    type Writer = Waiter;
+impl<P: Protocol, S: Service> Callers for EngineHost<P, S> {
+    type Reply = <S::Machine as Machine>::Reply;
+    type Writer = S::Writer;
     type Waiter = Answer<()>;
     type Requester = Answer<MemberReply>;
 
-    fn written(&mut self, writer: Waiter, payload_bytes: usize, outcome: Outcome) {
-        self.shared.admission.leave(payload_bytes);
-        if outcome.is_err() {
-            self.shared.admission.failed.fetch_add(1, Relaxed);
-        }
-        writer.complete(outcome);
+    fn written(&mut self, writer: S::Writer, payload_bytes: usize, outcome: Result<Self::Reply, Failure>) {
+        self.service.written(writer, payload_bytes, outcome);
     }
 
     fn released(&mut self, waiter: Answer<()>, outcome: Result<(), Failure>) {
@@ -108,12 +90,12 @@ impl<P: Protocol> Callers for ServerHost<P> {
         let _ = requester.send(outcome);
     }
 
-    fn is_gone(&self, writer: &Waiter) -> bool {
-        writer.is_gone()
+    fn is_gone(&self, writer: &S::Writer) -> bool {
+        self.service.is_gone(writer)
     }
 }
 
-impl<P: Protocol> Io<P, SharedMachine> for ServerHost<P> {
+impl<P: Protocol, S: Service> Io<P, S::Machine> for EngineHost<P, S> {
     fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn) {
         self.disk.append(std::mem::take(records), upto);
     }
@@ -172,7 +154,7 @@ impl<P: Protocol> Io<P, SharedMachine> for ServerHost<P> {
         tracing::warn!("{text}");
     }
 
-    fn save(&mut self, at: Index, frozen: Frozen) {
+    fn save(&mut self, at: Index, frozen: Frozen<S>) {
         self.disk.save(at, frozen);
     }
 

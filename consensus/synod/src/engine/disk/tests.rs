@@ -16,7 +16,7 @@ impl Frozen for Text {
     }
 }
 
-fn events(inbox: &Inbox, wanted: usize) -> Vec<Event> {
+fn events(inbox: &Inbox<()>, wanted: usize) -> Vec<Event<()>> {
     let mut all = Vec::new();
     while all.len() < wanted {
         let mut events = Vec::new();
@@ -27,7 +27,7 @@ fn events(inbox: &Inbox, wanted: usize) -> Vec<Event> {
     all
 }
 
-fn notices(inbox: &Inbox, wanted: usize) -> Vec<DiskEvent> {
+fn notices(inbox: &Inbox<()>, wanted: usize) -> Vec<DiskEvent> {
     let notice = |event| match event {
         Event::Disk(notice) => notice,
         _ => panic!("the disk failed"),
@@ -38,12 +38,13 @@ fn notices(inbox: &Inbox, wanted: usize) -> Vec<DiskEvent> {
 const IDENTITY: Identity = Identity { cluster: 7, node: NodeId(1) };
 
 /// Starts both threads on this disk.
-fn start(disk: &Arc<MemoryDisk>) -> (DiskThreads<u64, Text>, Arc<Inbox>) {
+fn start(disk: &Arc<MemoryDisk>) -> (DiskThreads<u64, Text>, Arc<Inbox<()>>) {
     let (log, _) = Log::open(disk.clone(), IDENTITY, LogOptions::default()).expect("opened");
     let inbox = Arc::new(Inbox::default());
     let folder = tempfile::tempdir().expect("a folder");
     let (applied, _) = AppliedFile::open(folder.path(), log.next_sequence()).expect("opened");
-    let threads = DiskThreads::start("t", [folder.path(); 2], log, applied, inbox.clone(), Arc::default());
+    let threads =
+        DiskThreads::start("t", vec![folder.path().into()], log, applied, inbox.clone(), Arc::default());
     (threads.expect("threads"), inbox)
 }
 

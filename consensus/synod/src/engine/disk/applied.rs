@@ -1,4 +1,4 @@
-//! The file `applied`: the last applied index, for the next start from this folder.
+//! The file `applied`: the last applied index, for the next start from this directory.
 //!
 //! Each batch in the log records the index applied before it; only this file covers the last batches. It is written
 //! after each event loop iteration and never synced, so it survives a killed process; after a power cut the log's own
@@ -21,7 +21,7 @@ const NAME: &str = "applied";
 const BYTES: usize = 20;
 
 /// The file, shared by the node's and the log's thread.
-pub(crate) struct AppliedFile(Mutex<State>);
+pub struct AppliedFile(Mutex<State>);
 
 struct State {
     file: File,
@@ -40,7 +40,7 @@ impl AppliedFile {
     ///
     /// # Errors
     /// If the file cannot be opened or created.
-    pub(crate) fn open(folder: &Path, sequence: u64) -> io::Result<(AppliedFile, Index)> {
+    pub fn open(directory: &Path, sequence: u64) -> io::Result<(AppliedFile, Index)> {
         let options = &mut File::options();
         let file = options
             .read(true)
@@ -48,7 +48,7 @@ impl AppliedFile {
             .create(true)
             .truncate(false)
             .mode(0o600)
-            .open(folder.join(NAME))?;
+            .open(directory.join(NAME))?;
         let at = position(&file, sequence);
         let (waiting, durable) = (Awaiting::default(), Lsn::ZERO);
         let state = State { file, waiting, durable, sequence, noted: at, failed: false };
@@ -56,13 +56,18 @@ impl AppliedFile {
     }
 
     /// The index in the file, for a log that continues with `sequence`; zero if there is none or it is invalid.
-    pub(crate) fn read(folder: &Path, sequence: u64) -> Index {
-        File::open(folder.join(NAME)).map_or(Index::ZERO, |file| position(&file, sequence))
+    #[must_use]
+    pub fn read(directory: &Path, sequence: u64) -> Index {
+        File::open(directory.join(NAME)).map_or(Index::ZERO, |file| position(&file, sequence))
     }
 
     /// All records before this sequence number were durable once; zero if the file is missing or invalid.
-    pub(crate) fn synced_before(folder: &Path) -> u64 {
-        File::open(folder.join(NAME)).ok().and_then(|file| content(&file)).map_or(0, |(_, sequence)| sequence)
+    #[must_use]
+    pub fn synced_before(directory: &Path) -> u64 {
+        File::open(directory.join(NAME))
+            .ok()
+            .and_then(|file| content(&file))
+            .map_or(0, |(_, sequence)| sequence)
     }
 
     /// The state machine has applied up to `at`, by records up to `written`.
@@ -139,8 +144,8 @@ mod tests {
     /// file is damaged.
     #[test]
     fn positions_are_found_again() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let open = |sequence| AppliedFile::open(folder.path(), sequence).expect("opened");
+        let directory = tempfile::tempdir().expect("a directory");
+        let open = |sequence| AppliedFile::open(directory.path(), sequence).expect("opened");
         let (file, at) = open(1);
         assert_eq!(at, Index::ZERO);
         file.applied(Index(5), Lsn(3));
@@ -148,8 +153,8 @@ mod tests {
         file.durable(Lsn(3), 4);
         file.applied(Index(6), Lsn(3));
         assert_eq!((file.noted(), open(4).1, open(3).1), (Index(6), Index(6), Index::ZERO));
-        assert_eq!(AppliedFile::synced_before(folder.path()), 4);
-        let path = folder.path().join(NAME);
+        assert_eq!(AppliedFile::synced_before(directory.path()), 4);
+        let path = directory.path().join(NAME);
         let mut bytes = std::fs::read(&path).expect("read");
         bytes[0] ^= 1;
         std::fs::write(&path, bytes).expect("written");

@@ -1,13 +1,11 @@
 //! The node's event queue, with one waker for all events.
 //!
-//! The number and bytes of proposals are limited from acceptance to response, and so is their rate
-//! ([`Admission`](synod_front::call::admission::Admission)). Peers' messages are limited by what their connections read
+//! The replica refuses proposals beyond its limits. Peers' messages are limited by what their connections read
 //! between two event loop iterations, and the disk reports only on jobs it was given.
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use synod_core::{Lsn, NodeId};
-use synod_front::backend::{Image, Waiter};
 use synod_node::{DiskEvent, Failure, Greeting, LinkEvent, MemberReply, MemberRequest, Place, Rejection};
 use tokio::sync::{Notify, oneshot};
 
@@ -15,16 +13,16 @@ use tokio::sync::{Notify, oneshot};
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, Failure>>;
 
 /// An event for the node.
-pub(crate) enum Event {
+pub(crate) enum Event<W> {
     /// A client's command.
     Propose {
         /// The encoded operation.
         payload: Bytes,
         /// The receiver of the outcome.
-        waiter: Waiter,
+        writer: W,
     },
-    /// A linearizable read needs a fence.
-    Fence(Answer<()>),
+    /// A linearizable read needs a barrier.
+    Barrier(Answer<()>),
     /// A client's session needs this replica to apply up to these positions.
     Reach(Vec<Place>, Answer<()>),
     /// A request for the coordinator.
@@ -37,10 +35,10 @@ pub(crate) enum Event {
     MoveLeader(NodeId, Answer<()>),
     /// The member is about to stop, and transfers leadership first.
     HandOver(Answer<()>),
-    /// A client requests a snapshot of the state.
-    Image(Answer<Image>),
-    /// Watchers have to catch up.
-    Nudge,
+    /// Work of the service.
+    Run(Box<dyn FnOnce() + Send>),
+    /// The service wants an iteration.
+    Wake,
     /// Messages from a peer.
     Peer(NodeId, Vec<Bytes>),
     /// A report of a disk thread.
@@ -52,15 +50,13 @@ pub(crate) enum Event {
 }
 
 /// The event queue.
-#[derive(Default)]
-pub(crate) struct Inbox {
-    queue: Mutex<Queue>,
+pub(crate) struct Inbox<W> {
+    queue: Mutex<Queue<W>>,
     arrived: Notify,
 }
 
-#[derive(Default)]
-struct Queue {
-    events: Vec<Event>,
+struct Queue<W> {
+    events: Vec<Event<W>>,
     /// Whether the node has been woken since it last took the events.
     is_woken: bool,
     /// Whether the node waits for the disk.
@@ -68,9 +64,16 @@ struct Queue {
     closed: bool,
 }
 
-impl Inbox {
+impl<W> Default for Inbox<W> {
+    fn default() -> Self {
+        let queue = Queue { events: Vec::new(), is_woken: false, awaits_disk: false, closed: false };
+        Inbox { queue: Mutex::new(queue), arrived: Notify::new() }
+    }
+}
+
+impl<W> Inbox<W> {
     /// Queues an event; returns it if the node has ended.
-    pub(crate) fn push(&self, event: Event) -> Result<(), Event> {
+    pub(crate) fn push(&self, event: Event<W>) -> Result<(), Event<W>> {
         let mut queue = self.queue.lock();
         if queue.closed {
             return Err(event);
@@ -102,7 +105,7 @@ impl Inbox {
         }
     }
 
-    fn wake(&self, mut queue: MutexGuard<'_, Queue>) {
+    fn wake(&self, mut queue: MutexGuard<'_, Queue<W>>) {
         let silent = !std::mem::replace(&mut queue.is_woken, true);
         drop(queue);
         if silent {
@@ -111,7 +114,7 @@ impl Inbox {
     }
 
     /// Moves all queued events, in order, into the empty `events`.
-    pub(crate) fn drain(&self, events: &mut Vec<Event>) {
+    pub(crate) fn drain(&self, events: &mut Vec<Event<W>>) {
         debug_assert!(events.is_empty());
         let mut queue = self.queue.lock();
         queue.is_woken = false;
@@ -138,7 +141,7 @@ mod tests {
     use super::*;
 
     /// Whether the node has been woken since the last call.
-    fn is_woken(inbox: &Inbox) -> bool {
+    fn is_woken(inbox: &Inbox<()>) -> bool {
         let arrived = std::pin::pin!(inbox.woken());
         arrived.poll(&mut Context::from_waker(Waker::noop())) == Poll::Ready(())
     }
@@ -147,7 +150,7 @@ mod tests {
     /// node, which then also finds the disk reports.
     #[test]
     fn the_disk_wakes_only_a_waiting_node() {
-        let inbox = Inbox::default();
+        let inbox = Inbox::<()>::default();
         let mut events = Vec::new();
         inbox.await_disk(true);
         inbox.durable(Lsn(1));
@@ -168,10 +171,10 @@ mod tests {
         assert_eq!(events.len(), 2);
 
         inbox.durable(Lsn(4));
-        assert!(inbox.push(Event::Nudge).is_ok());
+        assert!(inbox.push(Event::Wake).is_ok());
         assert!(is_woken(&inbox), "another event wakes it, although it is not the first");
         events.clear();
         inbox.drain(&mut events);
-        assert!(matches!(events[..], [Event::Disk(DiskEvent::Durable(Lsn(4))), Event::Nudge]));
+        assert!(matches!(events[..], [Event::Disk(DiskEvent::Durable(Lsn(4))), Event::Wake]));
     }
 }

@@ -12,7 +12,7 @@ mod applied;
 mod queue;
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
@@ -24,9 +24,9 @@ use synod_node::DiskEvent;
 use synod_replica::{Piece, TransferId};
 use synod_wal::{Incoming, Log, LogError, Snapshots, Superseded};
 
-pub(crate) use self::applied::AppliedFile;
+pub use self::applied::AppliedFile;
 use self::queue::{Queue, Woken};
-use crate::node::inbox::{Event, Inbox};
+use super::inbox::{Event, Inbox};
 
 /// Bytes of records that are collected for one sync.
 const UNSYNCED_BYTES_MAX: usize = 64 << 20;
@@ -88,12 +88,12 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
     ///
     /// # Errors
     /// If a thread cannot be started.
-    pub(crate) fn start(
+    pub(crate) fn start<W: Send + 'static>(
         name: &str,
-        dirs: [&Path; 2],
+        dirs: Vec<PathBuf>,
         log: Log,
         applied: AppliedFile,
-        inbox: Arc<Inbox>,
+        inbox: Arc<Inbox<W>>,
         numbers: Arc<DiskNumbers>,
     ) -> std::io::Result<Self> {
         let applied = Arc::new(applied);
@@ -102,12 +102,13 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
         let mut log_keeper = LogKeeper {
             log,
             applied: applied.clone(),
-            dirs: dirs.map(Path::to_owned).into(),
+            dirs: dirs.into_iter().collect(),
             queue: log_queue.clone(),
             snapshots: snapshot_queue.clone(),
             inbox: inbox.clone(),
             numbers: numbers.clone(),
             durable: Lsn::ZERO,
+            last_syncs: Default::default(),
         };
         log_keeper.measure();
         let panicked = inbox.clone();
@@ -195,7 +196,7 @@ impl<R, F> Drop for DiskThreads<R, F> {
 }
 
 /// Runs a thread's work; a panic stops the member instead of blocking it forever.
-fn guarded(inbox: Arc<Inbox>, work: impl FnOnce()) -> impl FnOnce() {
+fn guarded<W>(inbox: Arc<Inbox<W>>, work: impl FnOnce()) -> impl FnOnce() {
     move || {
         if std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).is_err() {
             let _ = inbox.push(Event::DiskFailed("its thread panicked".to_owned()));
@@ -205,15 +206,17 @@ fn guarded(inbox: Arc<Inbox>, work: impl FnOnce()) -> impl FnOnce() {
 
 /// Disk metrics.
 #[derive(Debug)]
-pub(crate) struct DiskNumbers {
+pub struct DiskNumbers {
     /// The duration of a write with its sync.
     pub log_sync: Histogram,
     /// The duration of saving a snapshot.
     pub snapshot_save: Histogram,
     /// Bytes written to the log.
     pub log_bytes: AtomicU64,
-    /// Bytes of all files in the data folder, measured when the log is idle or truncated.
-    pub folder_bytes: AtomicU64,
+    /// Bytes of all files in the data directory, measured when the log is idle or truncated.
+    pub directory_bytes: AtomicU64,
+    /// The shortest of the last syncs, in microseconds: one slow sync does not make a slow disk.
+    pub sync_micros: AtomicU64,
 }
 
 impl Default for DiskNumbers {
@@ -222,25 +225,27 @@ impl Default for DiskNumbers {
             log_sync: Histogram::of_disk(),
             snapshot_save: Histogram::of_disk(),
             log_bytes: AtomicU64::new(0),
-            folder_bytes: AtomicU64::new(0),
+            directory_bytes: AtomicU64::new(0),
+            sync_micros: AtomicU64::new(0),
         }
     }
 }
 
 /// The log's thread.
-struct LogKeeper<R, F> {
+struct LogKeeper<R, F, W> {
     log: Log,
     applied: Arc<AppliedFile>,
     dirs: BTreeSet<PathBuf>,
     queue: Arc<Queue<LogJob<R>>>,
     snapshots: Arc<Queue<SnapshotJob<F>>>,
-    inbox: Arc<Inbox>,
+    inbox: Arc<Inbox<W>>,
     numbers: Arc<DiskNumbers>,
     /// The last durable record.
     durable: Lsn,
+    last_syncs: [Duration; 3],
 }
 
-impl<R: Wire, F> LogKeeper<R, F> {
+impl<R: Wire, F, W> LogKeeper<R, F, W> {
     fn run(&mut self) {
         let mut jobs = Vec::new();
         let mut marked = true;
@@ -360,7 +365,10 @@ impl<R: Wire, F> LogKeeper<R, F> {
         self.log.note_applied(self.applied.noted());
         let started = Instant::now();
         self.log.sync()?;
-        self.numbers.log_sync.observe(started.elapsed());
+        let (took, [_, second, third]) = (started.elapsed(), self.last_syncs);
+        self.numbers.log_sync.observe(took);
+        self.last_syncs = [second, third, took];
+        self.numbers.sync_micros.store(took.min(second).min(third).as_micros() as u64, Ordering::Relaxed);
         Ok(())
     }
 
@@ -369,7 +377,7 @@ impl<R: Wire, F> LogKeeper<R, F> {
         let entries = self.dirs.iter().flat_map(std::fs::read_dir).flatten().flatten();
         let bytes =
             entries.filter_map(|entry| entry.metadata().ok()).filter(|it| it.is_file()).map(|it| it.len());
-        self.numbers.folder_bytes.store(bytes.sum(), Ordering::Relaxed);
+        self.numbers.directory_bytes.store(bytes.sum(), Ordering::Relaxed);
     }
 
     fn report(&self, notice: DiskEvent) {
@@ -379,16 +387,16 @@ impl<R: Wire, F> LogKeeper<R, F> {
 }
 
 /// The snapshot thread.
-struct Saver<F> {
+struct Saver<F, W> {
     snapshots: Snapshots,
     queue: Arc<Queue<SnapshotJob<F>>>,
-    inbox: Arc<Inbox>,
+    inbox: Arc<Inbox<W>>,
     numbers: Arc<DiskNumbers>,
     /// The snapshot that a peer is sending.
     incoming: Option<(NodeId, TransferId, Incoming)>,
 }
 
-impl<F: Frozen> Saver<F> {
+impl<F: Frozen, W> Saver<F, W> {
     fn run(&mut self) {
         let mut jobs = Vec::new();
         while let Woken::Work = self.queue.take(&mut jobs, None) {

@@ -4,31 +4,24 @@
 //! disk's. While the records of one iteration are being synced, the next commands accumulate: batches grow with the
 //! load by themselves.
 //!
-//! The node makes all decisions. What is here concerns threads: when to sleep, when to wake watchers, and what the
-//! services see.
+//! The node makes all decisions. What is here concerns threads: when to sleep, and what the handles see.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use synod_core::{Coordinator, Machine, Order, Time, Wire};
-use synod_front::backend::Standing;
-use synod_front::background;
+use synod_core::{Coordinator, Described, NodeId, Time, Wire};
 use synod_node::{Envelope, Node};
 
-use crate::error::MemberError;
-use crate::node::host::ServerHost;
-use crate::node::image;
-use crate::node::inbox::Event;
-use crate::node::machine::SharedMachine;
-use crate::node::shared::Shared;
-use crate::pacing;
-use crate::protocol::Served;
+use super::handle::Shared;
+use super::host::EngineHost;
+use super::inbox::Event;
+use super::{Error, Service};
 
 /// How long the thread polls instead of sleeping for a single reading client: during its read barrier, because peers respond
 /// sooner than a sleeping thread wakes up, and before its next request, if the last one came as soon. With several
 /// clients there is other work in the meantime; and a writing client waits for disks, so that peers on the same machine
-/// make better use of the core. The last fence must have taken less than twice this time, including thread wake-ups:
+/// make better use of the core. The last barrier must have taken less than twice this time, including thread wake-ups:
 /// more distant peers do not respond while the thread polls.
 const AWAKE_MAX: Duration = Duration::from_micros(200);
 /// A client whose last request followed its last response within this time is expected to do so again.
@@ -37,18 +30,18 @@ const SOON: Duration = Duration::from_micros(300);
 const LEISURE_MAX: Duration = Duration::from_millis(1);
 
 /// The state of the event loop.
-pub(crate) struct Turn<P: Served> {
-    node: Node<P, SharedMachine, ServerHost<P>>,
-    shared: Arc<Shared>,
+pub(super) struct Turn<P: Described, S: Service> {
+    node: Node<P, S::Machine, EngineHost<P, S>>,
+    shared: Arc<Shared<S::Writer>>,
     /// A flush that takes longer is logged.
     slow_apply: Duration,
+    events: Vec<Event<S::Writer>>,
     past: TurnState,
 }
 
 /// Observations of past iterations.
 #[derive(Default)]
 struct TurnState {
-    events: Vec<Event>,
     /// Whether clients wait, and when the first of them began to.
     waits: bool,
     asked_at: Time,
@@ -58,29 +51,46 @@ struct TurnState {
     /// The time between the last response and the request after it, and whether that was a read.
     gap: Duration,
     reads: bool,
-    /// The earliest time for the next wake-up of watch streams, and whether one is due.
-    wake_at: Time,
-    wake_due: bool,
+    /// When the service wants the next iteration.
+    service_due: Option<Time>,
+    /// The last leader, and its term.
+    leader: Option<(NodeId, u64)>,
     /// Whether clients are served.
     is_open: bool,
     /// Whether this is the last iteration.
     stop: bool,
 }
 
-impl<P: Served> Turn<P> {
-    pub(crate) fn new(node: Node<P, SharedMachine, ServerHost<P>>, slow_apply: Duration) -> Turn<P> {
-        Turn { shared: node.host().shared.clone(), node, slow_apply, past: TurnState::default() }
+/// Closes the inbox when the event loop ends, also by a panic of the state machine.
+struct Closing<W>(Arc<Shared<W>>);
+
+impl<W> Drop for Closing<W> {
+    fn drop(&mut self) {
+        self.0.inbox.close();
+    }
+}
+
+impl<P: Described, S: Service> Turn<P, S> {
+    pub(super) fn new(node: Node<P, S::Machine, EngineHost<P, S>>, slow_apply: Duration) -> Turn<P, S> {
+        Turn {
+            shared: node.host().shared.clone(),
+            node,
+            slow_apply,
+            events: Vec::new(),
+            past: TurnState::default(),
+        }
     }
 
     /// Runs until the member is told to stop or fails.
-    pub(crate) async fn run(mut self) -> Result<(), MemberError> {
+    pub(super) async fn run(mut self) -> Result<(), Error> {
+        let closing = Closing(self.shared.clone());
         let outcome = self.turns().await;
-        self.shared.inbox.close();
+        drop(closing);
         self.node.stop().disk.finish();
         outcome
     }
 
-    async fn turns(&mut self) -> Result<(), MemberError> {
+    async fn turns(&mut self) -> Result<(), Error> {
         let sleep = tokio::time::sleep(Duration::ZERO);
         tokio::pin!(sleep);
         while !self.past.stop {
@@ -116,12 +126,12 @@ impl<P: Served> Turn<P> {
     /// Whether the next event is expected so soon that sleeping would delay it.
     fn stays_awake(&self, now: Time) -> bool {
         let past = &self.past;
-        let fence = self.node.has_one_reader()
+        let barrier = self.node.has_one_reader()
             && past.read_took < 2 * AWAKE_MAX
             && now.since(past.asked_at) < AWAKE_MAX;
         let question =
             past.reads && past.gap < AWAKE_MAX && !past.waits && now.since(past.answered_at) < AWAKE_MAX;
-        (fence || question) && !background::has_short_work()
+        (barrier || question) && !self.node.host().service.needs_the_core()
     }
 
     /// Sends messages of low priority, unless the next client request is expected to take them along.
@@ -157,20 +167,21 @@ impl<P: Served> Turn<P> {
         if self.node.has_background_work() {
             return Some(now);
         }
-        let wake = self.past.wake_due.then_some(self.past.wake_at);
+
         let leisure = self.node.host().at_leisure.map(|_| now + LEISURE_MAX);
-        [self.node.deadline(), wake, leisure].into_iter().flatten().min()
+        [self.node.deadline(), self.past.service_due, leisure].into_iter().flatten().min()
     }
 
-    fn turn(&mut self) -> Result<(), MemberError> {
+    fn turn(&mut self) -> Result<(), Error> {
         let now = self.shared.clock.now();
         self.take_events(now)?;
+        self.node.set_sync_time(Duration::from_micros(self.shared.disk.sync_micros.load(Relaxed)));
         self.node.tick(now);
         let before = Instant::now();
         self.node.flush(now)?;
         let took = before.elapsed();
         if took > self.slow_apply {
-            self.shared.slow_applies.fetch_add(1, Relaxed);
+            self.shared.counters.slow_applies.fetch_add(1, Relaxed);
             tracing::warn!(
                 took_ms = took.as_millis() as u64,
                 expected_ms = self.slow_apply.as_millis() as u64,
@@ -178,19 +189,19 @@ impl<P: Served> Turn<P> {
             );
         }
         self.share_standing();
-        self.serve_watchers(now);
+        self.past.service_due = self.node.host_mut().service.after_turn(now);
         self.note_clients(now);
         self.shared.inbox.await_disk(self.node.awaits_disk());
         Ok(())
     }
 
-    fn take_events(&mut self, now: Time) -> Result<(), MemberError> {
-        let (node, events) = (&mut self.node, &mut self.past.events);
+    fn take_events(&mut self, now: Time) -> Result<(), Error> {
+        let (node, events) = (&mut self.node, &mut self.events);
         self.shared.inbox.drain(events);
         for event in events.drain(..) {
             match event {
-                Event::Propose { payload, waiter } => node.propose(now, payload, waiter),
-                Event::Fence(answer) => node.read(answer),
+                Event::Propose { payload, writer } => node.propose(now, payload, writer),
+                Event::Barrier(answer) => node.read(answer),
                 Event::Peer(from, messages) => {
                     for message in messages {
                         match Envelope::decode_all(message) {
@@ -202,7 +213,7 @@ impl<P: Served> Turn<P> {
                     }
                 }
                 Event::Disk(event) => node.disk(now, event),
-                Event::DiskFailed(why) => return Err(MemberError::Disk(why)),
+                Event::DiskFailed(why) => return Err(Error::Disk(why)),
                 Event::Reach(places, answer) => node.reach(now, places, answer),
                 Event::Request(request, answer) => node.request(now, request, answer),
                 // The peer may have disconnected.
@@ -210,66 +221,34 @@ impl<P: Served> Turn<P> {
                 Event::Link(peer, event) => node.link(now, peer, event),
                 Event::MoveLeader(to, answer) => node.move_leader(now, to, answer),
                 Event::HandOver(answer) => node.hand_over(now, answer),
-                Event::Image(answer) => {
-                    let store = self.shared.store.read().freeze();
-                    match P::ORDER {
-                        Order::Total => image::stream_for_etcd(store, node.standing().term, answer),
-                        // etcd's files have no place for the data that resolves concurrent writes.
-                        Order::Causal => image::stream(store, answer),
-                    }
-                }
-                // Every iteration serves the watchers.
-                Event::Nudge => {}
+                Event::Run(work) => work(),
+                Event::Wake => {}
                 Event::Stop => self.past.stop = true,
             }
         }
         Ok(())
     }
 
-    /// Shows the node's standing to the services, and opens the client port once the node allows it.
+    /// Shows the node's standing to the handles.
     fn share_standing(&mut self) {
-        let shared = &self.shared;
-        let synod_node::Standing { role, leader, coordinator, term, decided, applied, is_disk_stalled } =
-            self.node.standing();
-        let disk_bytes = shared.disk.folder_bytes.load(Relaxed);
-        let standing = Standing { role, leader, coordinator, term, decided, applied, disk_bytes };
+        let (shared, standing, is_open) = (&self.shared, self.node.standing(), self.node.is_open());
         let before = std::mem::replace(&mut *shared.standing.lock(), standing);
-        shared.is_disk_stalled.store(is_disk_stalled, Relaxed);
-        if before.coordinator != coordinator {
-            if P::COORDINATOR == Coordinator::Leader && coordinator.is_some() {
-                shared.leader_changes.fetch_add(1, Relaxed);
+        shared.counters.failure_timeout_micros.store(self.node.failure_timeout().as_micros() as u64, Relaxed);
+        if before.coordinator != standing.coordinator {
+            // A leader that was suspected by mistake is not a new one.
+            let leader = standing.coordinator.map(|leader| (leader, standing.term));
+            if P::COORDINATOR == Coordinator::Leader && leader.is_some() && leader != self.past.leader {
+                self.past.leader = leader;
+                shared.counters.leader_changes.fetch_add(1, Relaxed);
             }
-            shared.coordinator.send_replace(coordinator);
+            shared.coordinator.send_replace(standing.coordinator);
         }
-        if !self.past.is_open && self.node.is_open() {
-            self.past.is_open = true;
-            shared.opened.send_replace(true);
-        }
-    }
-
-    /// Wakes the watch streams with events. After many of them, commands are processed first, so that their events
-    /// reach each stream in one message.
-    fn serve_watchers(&mut self, now: Time) {
-        let mut store = self.shared.store.write();
-        let hub = store.hub();
-        let ready = if now >= self.past.wake_at { hub.take_ready() } else { Vec::new() };
-        self.past.wake_due = hub.is_ready();
-        let scrubbed = (!store.is_scrubbing()).then(|| store.compacted());
-        let answers = store.take_answers();
-        // The woken tasks will read the store.
-        drop(store);
-        if let Some(signer) = self.shared.signer.get()
-            && !answers.is_empty()
+        if std::mem::replace(&mut self.past.is_open, is_open) != is_open
+            || before.is_isolated != standing.is_isolated
         {
-            signer.keep(answers);
-        }
-        if let Some(compacted) = scrubbed {
-            self.shared.scrubbed.send_if_modified(|done| std::mem::replace(done, compacted) != compacted);
-        }
-        if !ready.is_empty() {
-            let streams = ready.len();
-            let connections = self.shared.wakers.wake(ready);
-            self.past.wake_at = now + pacing::pause_after(streams, connections);
+            shared.signals.send_modify(|signals| {
+                (signals.is_open, signals.is_isolated) = (is_open, standing.is_isolated)
+            });
         }
     }
 }

@@ -1,0 +1,101 @@
+//! The file `node.json` in a data directory: whose it is, and what the node remembers of its peers.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+use synod_core::{Level, NodeId};
+use synod_node::KnownPeers;
+
+const NAME: &str = "node.json";
+const FORMAT: u64 = 1;
+
+/// More commands than one run can propose. Used only when the clock has gone back.
+const RUN_COMMANDS: u64 = 1 << 48;
+
+/// The content of the file.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct NodeFile {
+    format: u64,
+    id: u64,
+    cluster: u64,
+    protocol: String,
+    /// Earlier runs used lower command numbers only.
+    pub(crate) first_number: u64,
+    addresses: BTreeMap<u64, Vec<String>>,
+    levels: BTreeMap<u64, u64>,
+}
+
+impl NodeFile {
+    pub(crate) fn new(
+        id: u64,
+        cluster: u64,
+        protocol: &str,
+        addresses: BTreeMap<u64, Vec<String>>,
+    ) -> NodeFile {
+        let protocol = protocol.to_owned();
+        NodeFile {
+            format: FORMAT,
+            id,
+            cluster,
+            protocol,
+            first_number: 0,
+            addresses,
+            levels: BTreeMap::new(),
+        }
+    }
+
+    /// The file in `directory`, if there is one. It must describe the same node as this.
+    pub(crate) fn load_same(&self, directory: &Path) -> Result<Option<NodeFile>, String> {
+        let path = directory.join(NAME);
+        let found: NodeFile = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => read
+                .and_then(|text| Ok(serde_json::from_slice(&text)?))
+                .map_err(|error| format!("cannot read {}: {error}", path.display()))?,
+        };
+        let difference = match () {
+            () if found.format != FORMAT => "was written by a later release".to_owned(),
+            () if found.id != self.id => format!("belongs to node {}, not to node {}", found.id, self.id),
+            () if found.protocol != self.protocol => {
+                format!("uses {}, not {}", found.protocol, self.protocol)
+            }
+            () if found.cluster != self.cluster => {
+                "belongs to a cluster with another name or other founders".to_owned()
+            }
+            () => return Ok(Some(found)),
+        };
+        Err(format!("{} {difference}", directory.display()))
+    }
+
+    /// Reserves the command numbers of a new run. No run proposes more than one command in a nanosecond.
+    pub(crate) fn begin_run(&mut self) {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64;
+        self.first_number = if now > self.first_number { now } else { self.first_number + RUN_COMMANDS };
+    }
+
+    pub(crate) fn peers(&self) -> KnownPeers {
+        KnownPeers {
+            addresses: self.addresses.iter().map(|(id, urls)| (NodeId(*id), urls.clone())).collect(),
+            levels: self.levels.iter().map(|(id, level)| (NodeId(*id), Level(*level))).collect(),
+        }
+    }
+
+    pub(crate) fn set_peers(&mut self, peers: &KnownPeers) {
+        self.addresses = peers.addresses.iter().map(|(id, urls)| (id.0, urls.clone())).collect();
+        self.levels = peers.levels.iter().map(|(id, level)| (id.0, level.0)).collect();
+    }
+
+    /// Replaces the file in one durable step.
+    pub(crate) fn save(&self, directory: &Path) -> io::Result<()> {
+        let new = directory.join(format!("{NAME}.new"));
+        let mut file = File::create(&new)?;
+        file.write_all(&serde_json::to_vec_pretty(self)?)?;
+        file.sync_all()?;
+        fs::rename(new, directory.join(NAME))?;
+        File::open(directory)?.sync_all()
+    }
+}

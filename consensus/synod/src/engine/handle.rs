@@ -1,0 +1,309 @@
+//! The handle of an engine: queues requests for its event loop, and shows what that has published.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use synod_core::{Described, Members, NodeId, Time};
+use synod_net::{Address, Answering, Inbound, PeerNumbers, Transport};
+use synod_node::{Greeting, LinkEvent, Node, Rejection};
+use tokio::sync::{oneshot, watch};
+
+use super::clock::Clock;
+use super::disk::DiskThreads;
+use super::host::EngineHost;
+use super::inbox::{Answer, Event, Inbox};
+use super::turn::Turn;
+use super::{
+    DiskNumbers, Error, Failure, MemberChange, MemberReply, MemberRequest, Pages, Parts, Place, Service,
+    Standing, Stop,
+};
+
+/// The handle of an engine whose clients wait for commands as `W`; cheap to clone.
+///
+/// Every request fails with [`Failure::Stopped`] once the event loop has ended.
+pub struct Engine<W>(pub(super) Arc<Shared<W>>);
+
+/// The state shared by the event loop and the handles.
+pub(super) struct Shared<W> {
+    pub(super) clock: Clock,
+    pub(super) inbox: Arc<Inbox<W>>,
+    pub(super) standing: Mutex<Standing>,
+    pub(super) cluster: RwLock<Cluster>,
+    pub(super) coordinator: watch::Sender<Option<NodeId>>,
+    pub(super) signals: watch::Sender<Signals>,
+    pub(super) counters: Counters,
+    pub(super) disk: Arc<DiskNumbers>,
+}
+
+/// The members and peers.
+#[derive(Default)]
+pub(super) struct Cluster {
+    pub(super) in_force: Members,
+    pub(super) joining: Vec<NodeId>,
+    pub(super) addresses: BTreeMap<NodeId, Vec<Address>>,
+    pub(super) links: Vec<(NodeId, Arc<PeerNumbers>)>,
+}
+
+/// Conditions that a program may wait for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Signals {
+    /// Whether the state is no older than before the restart, so that clients may read it.
+    pub is_open: bool,
+    /// Whether the cluster knows this node's name and URLs.
+    pub is_published: bool,
+    /// See [`Standing::is_isolated`].
+    pub is_isolated: bool,
+}
+
+/// Metrics of the node.
+#[derive(Debug, Default)]
+pub struct Counters {
+    /// The leaders that it has seen.
+    pub leader_changes: AtomicU64,
+    /// How often it has suspected its leader.
+    pub leader_suspicions: AtomicU64,
+    /// How often a peer that it suspected for its silence was alive.
+    pub false_suspicions: AtomicU64,
+    /// The silence after which it suspects its leader, in microseconds.
+    pub failure_timeout_micros: AtomicU64,
+    /// How often it has moved leadership to a better placed member.
+    pub handovers: AtomicU64,
+    /// The leases that it has revoked because they expired.
+    pub leases_expired: AtomicU64,
+    /// Iterations of the event loop that took too long.
+    pub slow_applies: AtomicU64,
+}
+
+impl<W> Clone for Engine<W> {
+    fn clone(&self) -> Self {
+        Engine(self.0.clone())
+    }
+}
+
+impl<W: Send + 'static> Default for Engine<W> {
+    fn default() -> Self {
+        Engine::new()
+    }
+}
+
+impl<W: Send + 'static> Engine<W> {
+    /// An engine that queues requests until it is started.
+    #[must_use]
+    pub fn new() -> Engine<W> {
+        Engine(Arc::new(Shared {
+            clock: Clock::start(),
+            inbox: Arc::default(),
+            standing: Mutex::default(),
+            cluster: RwLock::default(),
+            coordinator: watch::Sender::new(None),
+            signals: watch::Sender::default(),
+            counters: Counters::default(),
+            disk: Arc::default(),
+        }))
+    }
+
+    /// Restores the state machine, starts the disk threads and the connections, and returns the event loop. That should
+    /// be spawned as a task, and runs until [`Engine::stop`] or a failure.
+    ///
+    /// # Errors
+    /// If a thread cannot be started, or the state machine cannot read its snapshot.
+    pub fn start<P: Described + Send + 'static, S: Service<Writer = W>>(
+        &self,
+        parts: Parts<P, S>,
+    ) -> Result<impl Future<Output = Result<(), Error>> + Send + use<W, P, S>, Error> {
+        let Parts { config, settings, peers, found, machine, service, .. } = parts;
+        let port = PeerPort { inbox: self.0.inbox.clone(), pages: parts.pages };
+        let transport = Transport::start(parts.identity, parts.listeners, Arc::new(port));
+        transport.repeat_beats(settings.heartbeat, settings.election_timeout * 2);
+        let (inbox, numbers) = (self.0.inbox.clone(), self.0.disk.clone());
+        let disk =
+            DiskThreads::start(&parts.name, parts.directories, parts.log, parts.applied, inbox, numbers);
+        let host = EngineHost {
+            transport,
+            disk: disk.map_err(Error::Thread)?,
+            shared: self.0.clone(),
+            service,
+            at_leisure: None,
+        };
+        let node = Node::<P, _, _>::open(config, settings, peers, found, machine, host, || self.now());
+        Ok(Turn::new(node.map_err(Stop::from)?, parts.slow_apply).run())
+    }
+
+    /// Proposes a command; its outcome goes to [`Service::written`].
+    ///
+    /// # Errors
+    /// Returns the writer if the event loop has ended.
+    pub fn propose(&self, payload: Bytes, writer: W) -> Result<(), W> {
+        match self.0.inbox.push(Event::Propose { payload, writer }) {
+            Err(Event::Propose { writer, .. }) => Err(writer),
+            _ => Ok(()),
+        }
+    }
+
+    async fn ask<T>(&self, event: impl FnOnce(Answer<T>) -> Event<W>) -> Result<T, Failure> {
+        let (answer, answered) = oneshot::channel();
+        self.push(event(answer));
+        answered.await.unwrap_or(Err(Failure::Stopped))
+    }
+
+    /// Drops the event if the event loop has ended.
+    fn push(&self, event: Event<W>) {
+        let _ = self.0.inbox.push(event);
+    }
+
+    /// Waits until the state has every command that any node acknowledged before.
+    ///
+    /// # Errors
+    /// Without a quorum.
+    pub async fn barrier(&self) -> Result<(), Failure> {
+        self.ask(Event::Barrier).await
+    }
+
+    /// Waits until this node has applied up to these positions.
+    ///
+    /// # Errors
+    /// If it does not in time.
+    pub async fn reach(&self, places: Vec<Place>) -> Result<(), Failure> {
+        self.ask(|answer| Event::Reach(places, answer)).await
+    }
+
+    /// Sends a request to the coordinator.
+    ///
+    /// # Errors
+    /// If there is no response in time.
+    pub async fn request(&self, request: MemberRequest) -> Result<MemberReply, Failure> {
+        self.ask(|answer| Event::Request(request, answer)).await
+    }
+
+    /// Changes the members, and waits until the change is in force.
+    ///
+    /// # Errors
+    /// If it is refused, or does not end in time.
+    pub async fn change_members(&self, change: MemberChange) -> Result<(), Failure> {
+        match self.request(MemberRequest::Change(change)).await? {
+            MemberReply::Changed => Ok(()),
+            MemberReply::Declined(why) => Err(why.into()),
+            MemberReply::NotLeader | MemberReply::NoLease | MemberReply::Lives { .. } => {
+                Err(Failure::NotLeader)
+            }
+        }
+    }
+
+    /// Transfers leadership to `to`.
+    ///
+    /// # Errors
+    /// If this node is not the leader, or that one does not take over.
+    pub async fn move_leader(&self, to: NodeId) -> Result<(), Failure> {
+        self.ask(|answer| Event::MoveLeader(to, answer)).await
+    }
+
+    /// Transfers leadership, if this node leads and another one can take over.
+    ///
+    /// # Errors
+    /// If that one does not take over.
+    pub async fn hand_over(&self) -> Result<(), Failure> {
+        self.ask(Event::HandOver).await
+    }
+
+    /// Runs `work` in the event loop, between two batches of commands.
+    pub fn between_batches(&self, work: impl FnOnce() + Send + 'static) {
+        self.push(Event::Run(Box::new(work)));
+    }
+
+    /// Causes an iteration of the event loop, and so a call of [`Service::after_turn`].
+    pub fn wake(&self) {
+        self.push(Event::Wake);
+    }
+
+    /// Stops the event loop after the requests queued so far.
+    pub fn stop(&self) {
+        self.push(Event::Stop);
+    }
+
+    /// The time on the node's clock.
+    #[must_use]
+    pub fn now(&self) -> Time {
+        self.0.clock.now()
+    }
+
+    /// The node's standing after the last iteration of the event loop.
+    #[must_use]
+    pub fn standing(&self) -> Standing {
+        *self.0.standing.lock()
+    }
+
+    /// The configuration in force.
+    #[must_use]
+    pub fn members(&self) -> Members {
+        self.0.cluster.read().in_force.clone()
+    }
+
+    /// The members whose addition is in progress.
+    #[must_use]
+    pub fn joining(&self) -> Vec<NodeId> {
+        self.0.cluster.read().joining.clone()
+    }
+
+    /// The peer URLs of a member.
+    #[must_use]
+    pub fn addresses(&self, id: NodeId) -> Vec<Address> {
+        self.0.cluster.read().addresses.get(&id).cloned().unwrap_or_default()
+    }
+
+    /// Follows [`Standing::coordinator`].
+    #[must_use]
+    pub fn coordinator(&self) -> watch::Receiver<Option<NodeId>> {
+        self.0.coordinator.subscribe()
+    }
+
+    /// Follows the [`Signals`].
+    #[must_use]
+    pub fn signals(&self) -> watch::Receiver<Signals> {
+        self.0.signals.subscribe()
+    }
+
+    /// The metrics of the node.
+    #[must_use]
+    pub fn counters(&self) -> &Counters {
+        &self.0.counters
+    }
+
+    /// The metrics of its disk.
+    #[must_use]
+    pub fn disk_numbers(&self) -> &DiskNumbers {
+        &self.0.disk
+    }
+
+    /// The metrics of each peer.
+    #[must_use]
+    pub fn peer_numbers(&self) -> Vec<(NodeId, Arc<PeerNumbers>)> {
+        self.0.cluster.read().links.clone()
+    }
+}
+
+/// Queues what peers send. The event loop may have ended; the events are then dropped.
+struct PeerPort<W> {
+    inbox: Arc<Inbox<W>>,
+    pages: Pages,
+}
+
+impl<W: Send + 'static> Inbound for PeerPort<W> {
+    fn admit(&self, greeting: Greeting, answer: oneshot::Sender<Result<(), Rejection>>) {
+        let _ = self.inbox.push(Event::Greeting(greeting, answer));
+    }
+
+    fn link(&self, peer: NodeId, event: LinkEvent) {
+        let _ = self.inbox.push(Event::Link(peer, event));
+    }
+
+    fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>) {
+        let _ = self.inbox.push(Event::Peer(from, std::mem::take(messages)));
+    }
+
+    fn page(&self, path: &str, query: &str) -> Option<Answering> {
+        (self.pages)(path, query)
+    }
+}

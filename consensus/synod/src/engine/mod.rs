@@ -1,0 +1,140 @@
+//! The event loop, disk threads and peer connections of one node, for any state machine and protocol.
+//!
+//! [`Node`](crate::Node) and the etcd store are both written against this module. Use it directly only if you need what
+//! the store needs: clients on the node's own thread, commands as bytes, snapshots that are written in the background,
+//! leases, or a layout of the data directory of your own.
+//!
+//! Create an [`Engine`], open the log, and pass the [`Parts`] to [`Engine::start`] within a single-threaded Tokio
+//! runtime. A [`Service`] receives the outcomes of commands.
+
+mod clock;
+mod disk;
+mod handle;
+mod host;
+mod inbox;
+mod turn;
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub use synod_core::{Frozen, LeaseKeeper, Machine, Managed, Merging, Tuning};
+use synod_core::{Index, Protocol, Recovered, Time, Wire, WireError};
+use synod_net::{Answering, FRAME_BYTES_MAX, Identity, PeerListener};
+pub use synod_node::{
+    Application, Detection, Edit, Failure, Guard, KnownPeers, MemberChange, MemberReply, MemberRequest,
+    Place, Settings, Standing, Stop,
+};
+use synod_wal::{Log, Recovery};
+
+pub use self::disk::{AppliedFile, DiskNumbers};
+pub use self::handle::{Counters, Engine, Signals};
+
+/// Bytes of a replicated write; a larger one would exceed a peer message, and is refused.
+pub const PAYLOAD_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
+
+/// A write that the event loop must not wait for.
+pub type Job = Box<dyn FnOnce() -> io::Result<()> + Send>;
+
+/// The HTTP pages of the peer port, by path and query.
+pub type Pages = Box<dyn Fn(&str, &str) -> Option<Answering> + Send + Sync>;
+
+/// The program around an engine. Its methods run in the event loop, and must not block.
+pub trait Service: Send + 'static {
+    /// The replicated state machine.
+    type Machine: Application + Send + 'static;
+    /// A client that waits for a command.
+    type Writer: Send + 'static;
+
+    /// Delivers the outcome of a command with a payload of this size.
+    fn written(
+        &mut self,
+        writer: Self::Writer,
+        payload_bytes: usize,
+        outcome: Result<<Self::Machine as Machine>::Reply, Failure>,
+    );
+
+    /// Whether this client has stopped waiting, so that its command is not retried.
+    fn is_gone(&self, writer: &Self::Writer) -> bool;
+
+    /// The job that stores `peers` for the next start, unless they are stored already.
+    fn save_peers(&mut self, peers: &KnownPeers) -> Option<Job>;
+
+    /// Called after each iteration of the event loop; returns when it must be called again at the latest.
+    fn after_turn(&mut self, _now: Time) -> Option<Time> {
+        None
+    }
+
+    /// Whether other threads need the core, so that the event loop sleeps even if an event is about to arrive.
+    fn needs_the_core(&self) -> bool {
+        true
+    }
+}
+
+/// Everything that an engine starts with.
+pub struct Parts<P: Protocol, S: Service> {
+    /// The node's name in the names of its threads.
+    pub name: String,
+    /// Its identity towards its peers.
+    pub identity: Identity,
+    /// Its peer ports.
+    pub listeners: Vec<PeerListener>,
+    /// The HTTP pages of those ports.
+    pub pages: Pages,
+    /// The protocol's configuration.
+    pub config: synod_core::Config<P::Options>,
+    /// The node's settings.
+    pub settings: Settings,
+    /// The peers as [saved](Service::save_peers) last, or the founders.
+    pub peers: KnownPeers,
+    /// The open log.
+    pub log: Log,
+    /// The file with the last applied index.
+    pub applied: AppliedFile,
+    /// The directories whose size is reported.
+    pub directories: Vec<PathBuf>,
+    /// The content of the log: see [`recovered`].
+    pub found: Recovered<P::Record>,
+    /// The state machine in its initial state.
+    pub machine: S::Machine,
+    /// The program around the engine.
+    pub service: S,
+    /// An iteration of the event loop that takes longer is logged.
+    pub slow_apply: Duration,
+}
+
+/// Why an engine did not start, or has stopped by itself.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The node was removed, or its state machine cannot follow the log.
+    #[error("{0}")]
+    Stop(#[from] Stop),
+    /// A write or a sync has failed.
+    #[error("the log has failed: {0}")]
+    Disk(String),
+    /// A record of the log is invalid.
+    #[error(
+        "log record {number} cannot be decoded: {error}; it is damaged or was written by another version"
+    )]
+    Record {
+        /// Its number since the last checkpoint.
+        number: usize,
+        /// What is wrong with it.
+        error: WireError,
+    },
+    /// A thread cannot be started.
+    #[error("cannot start: {0}")]
+    Thread(io::Error),
+}
+
+/// The decoded records of a log, and their snapshot. `noted` is the index in the [`AppliedFile`].
+///
+/// # Errors
+/// If a record cannot be decoded.
+pub fn recovered<P: Protocol>(recovery: Recovery, noted: Index) -> Result<Recovered<P::Record>, Error> {
+    let decode =
+        |(number, bytes)| P::Record::decode_all(bytes).map_err(|error| Error::Record { number, error });
+    let records = recovery.records.into_iter().enumerate().map(decode).collect::<Result<_, _>>()?;
+    let snapshot = recovery.snapshot.map(|snapshot| snapshot.to_ref());
+    Ok(Recovered { records, snapshot, applied: recovery.applied.max(noted) })
+}

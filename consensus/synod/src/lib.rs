@@ -1,0 +1,72 @@
+//! Replicates your state machine with Raft, or with another consensus protocol.
+//!
+//! You implement [`StateMachine`]. A [`Node`] adds a crash-safe log, connections to its peers with optional TLS,
+//! snapshots, membership changes, linearizable reads and exactly-once proposals.
+//!
+//! ```
+//! use serde::{Deserialize, Serialize};
+//! use synod::{BoxError, Config, Node, StateMachine};
+//!
+//! #[derive(Default, Serialize, Deserialize)]
+//! struct Counter {
+//!     value: u64,
+//! }
+//!
+//! #[derive(Serialize, Deserialize)]
+//! struct Add(u64);
+//!
+//! impl StateMachine for Counter {
+//!     type Command = Add;
+//!     type Reply = u64;
+//!
+//!     fn apply(&mut self, Add(amount): Add) -> u64 {
+//!         self.value = self.value.saturating_add(amount);
+//!         self.value
+//!     }
+//!
+//!     fn snapshot(&self) -> Vec<u8> {
+//!         synod::encode(self)
+//!     }
+//!
+//!     fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
+//!         *self = synod::decode(snapshot)?;
+//!         Ok(())
+//!     }
+//! }
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), BoxError> {
+//! # let directory = tempfile::tempdir()?;
+//! # let address = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+//! let config = Config::new(1, directory.path(), [(1, address)]);
+//! let node = Node::start(config, Counter::default()).await?;
+//! node.propose(Add(1)).await?;
+//! assert_eq!(node.read(|counter| counter.value).await?, 1);
+//! node.shutdown().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! With the cargo feature `sim`, the module `sim` tests a state machine under simulated faults.
+//!
+//! Later releases stay compatible with the items of this module and of `sim`. [`protocol`] and [`engine`] are lower
+//! layers, which may change with a minor version.
+
+mod config;
+mod directory;
+pub mod engine;
+mod error;
+mod machine;
+mod node;
+pub mod protocol;
+mod replicated;
+mod sessions;
+#[cfg(feature = "sim")]
+pub mod sim;
+mod start;
+
+pub use config::Config;
+pub use error::{BoxError, Error};
+pub use machine::{StateMachine, decode, encode};
+pub use node::{Member, Node, Status};
+pub use sessions::RequestId;

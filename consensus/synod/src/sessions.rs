@@ -1,0 +1,85 @@
+//! Client sessions (Ongaro's thesis, 6.3): the last request of each client with its reply, so that a retry is not
+//! applied again.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// Clients whose last request a library node remembers; the one that has been idle longest is forgotten first.
+const SESSIONS_MAX: usize = 100_000;
+
+/// Identifies a request across retries, nodes and restarts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RequestId {
+    /// The client; a random number will do.
+    pub client: u64,
+    /// Grows with each new request of this client, which has one request in flight at a time.
+    pub sequence: u64,
+}
+
+/// What is known of a request.
+pub(crate) enum Seen<'a> {
+    New,
+    /// It was applied, with this encoded reply.
+    Applied(&'a [u8]),
+    /// The client has sent a later request since.
+    Superseded,
+}
+
+/// All sessions; part of the replicated state.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Sessions {
+    by_client: BTreeMap<u64, Session>,
+    /// The clients, in the order of their last requests.
+    by_age: BTreeMap<u64, u64>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Session {
+    sequence: u64,
+    age: u64,
+    reply: Vec<u8>,
+}
+
+impl Sessions {
+    pub(crate) fn look_up(&self, id: RequestId) -> Seen<'_> {
+        let Some(session) = self.by_client.get(&id.client) else { return Seen::New };
+        match id.sequence.cmp(&session.sequence) {
+            Ordering::Greater => Seen::New,
+            Ordering::Equal => Seen::Applied(&session.reply),
+            Ordering::Less => Seen::Superseded,
+        }
+    }
+
+    pub(crate) fn record(&mut self, id: RequestId, reply: Vec<u8>) {
+        let age = self.by_age.last_key_value().map_or(0, |(age, _)| age + 1);
+        self.by_age.insert(age, id.client);
+        if let Some(before) = self.by_client.insert(id.client, Session { sequence: id.sequence, age, reply })
+        {
+            self.by_age.remove(&before.age);
+        }
+        if self.by_client.len() > SESSIONS_MAX
+            && let Some((_, client)) = self.by_age.pop_first()
+        {
+            self.by_client.remove(&client);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_idle_client_is_forgotten() {
+        let (mut sessions, id) = (Sessions::default(), |client, sequence| RequestId { client, sequence });
+        (0..SESSIONS_MAX as u64).for_each(|client| sessions.record(id(client, 1), Vec::new()));
+        sessions.record(id(0, 2), vec![7]);
+        sessions.record(id(u64::MAX, 1), Vec::new());
+        assert!(matches!(sessions.look_up(id(0, 2)), Seen::Applied([7])));
+        assert!(matches!(sessions.look_up(id(0, 1)), Seen::Superseded));
+        assert!(matches!(sessions.look_up(id(1, 1)), Seen::New));
+        assert!(matches!(sessions.look_up(id(2, 1)), Seen::Applied(_)));
+    }
+}

@@ -1,0 +1,165 @@
+//! Runs the seeds of a simulation; shrinks and records the first one that fails.
+
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::{env, fs, io, thread};
+
+use synod_sim::family::Family;
+use synod_sim::faults::{FaultKind, FaultSet};
+use synod_sim::oracle::Violation;
+use synod_sim::swarm::{self, RunOptions};
+use synod_sim::trace::{Filter, Happening, Recorder, What};
+use synod_sim::world::Outcome;
+use synod_sim::{diagram, seed, shrink};
+
+use super::subject::{MachineSubject, Setup};
+use super::{Failure, FailureKind, Simulation, Summary, Testable, panics};
+
+pub(super) const SEED_VARIABLE: &str = "SYNOD_SIM_SEED";
+
+/// How often a failed run is repeated.
+const REPETITIONS: usize = 4;
+
+/// The faults that a report lists: the last ones.
+const FAULTS_MAX: usize = 20;
+
+const VALID: &str = "the run's options suit the protocol";
+
+/// Runs all seeds, with these options of the protocol.
+pub(super) fn run<F: Family, S: Testable>(
+    simulation: &Simulation<S>,
+    options: &[(&str, &str)],
+) -> Result<Summary, Failure> {
+    let options = RunOptions {
+        faults: FaultSet::all().without(FaultKind::Byzantine).without(FaultKind::OlderRelease),
+        safety: simulation.duration,
+        options: options.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
+        ..RunOptions::default()
+    };
+    let mut summary = Summary::default();
+    for seed in seeds(simulation) {
+        let outcome = run_seed::<F, S>(&simulation.setup, seed, &options, Recorder::default());
+        if let Some(violation) = outcome.violation {
+            return Err(investigate::<F, S>(&simulation.setup, seed, &options, violation));
+        }
+        summary.seeds += 1;
+        summary.simulated += outcome.simulated;
+        summary.commands += outcome.decided;
+        summary.faults += outcome.counts.faults.values().sum::<u64>();
+        summary.snapshots += outcome.counts.saved;
+    }
+    Ok(summary)
+}
+
+fn seeds<S: Testable>(simulation: &Simulation<S>) -> RangeInclusive<u64> {
+    let Some(text) = env::var_os(SEED_VARIABLE) else {
+        assert!(!simulation.seeds.is_empty(), "the range of seeds is empty");
+        return simulation.seeds.clone();
+    };
+    let seed = text.to_str().and_then(|text| text.parse().ok());
+    let seed = seed.unwrap_or_else(|| panic!("{SEED_VARIABLE} must be a number, not {text:?}"));
+    seed..=seed
+}
+
+fn run_seed<F: Family, S: Testable>(
+    setup: &Setup<S>,
+    seed: u64,
+    options: &RunOptions,
+    recorder: Recorder,
+) -> Outcome<MachineSubject<S>> {
+    let (outcome, location) = panics::capture(|| seed::run::<F, _>(setup, seed, options, recorder));
+    let mut outcome = outcome.expect(VALID);
+    if let (Some(violation), Some(location)) = (&mut outcome.violation, location)
+        && FailureKind::of(violation.property) == FailureKind::Panic
+    {
+        violation.what = format!("panicked at {location}: {}", violation.what);
+    }
+    outcome
+}
+
+/// Shrinks a failed run, and records it.
+fn investigate<F: Family, S: Testable>(
+    setup: &Setup<S>,
+    seed: u64,
+    options: &RunOptions,
+    found: Violation,
+) -> Failure {
+    let (shrunk, _) =
+        panics::capture(|| shrink::shrink::<F, MachineSubject<S>>(setup, seed, options, &found));
+    let smallest = shrunk.expect(VALID).wishes;
+    let record = |options| run_seed::<F, S>(setup, seed, options, Recorder::recording());
+    let failed_at = |outcome: &Outcome<_>| {
+        outcome.violation.as_ref().filter(|it| it.property == found.property).map(|it| it.at)
+    };
+    let repetitions: Vec<_> = (0..REPETITIONS).map(|_| record(&smallest)).collect();
+    let first = failed_at(&repetitions[0]);
+    let is_reproducible = first.is_some() && repetitions.iter().all(|it| failed_at(it) == first);
+    let (options, violation, events) = match repetitions.into_iter().find(|it| failed_at(it).is_some()) {
+        Some(Outcome { violation: Some(violation), happenings, .. }) => (&smallest, violation, happenings),
+        // It depends on more than the seed. Up to the failure, the original run still has the same faults.
+        _ => {
+            let mut events = record(options).happenings;
+            events.retain(|event| event.at <= found.at && !matches!(event.what, What::Violated(_)));
+            (options, found, events)
+        }
+    };
+    let plan = swarm::draw::<F, MachineSubject<S>>(seed, options).expect(VALID);
+    let cluster =
+        format!("nodes: {}; kinds of faults: {}; fails at {:?}", plan.nodes, plan.faults, violation.at);
+    let kind = FailureKind::of(violation.property);
+    let mut message = match kind {
+        FailureKind::Protocol => format!("{} is violated: {}", violation.property, violation.what),
+        _ => violation.what.clone(),
+    };
+    let page = write_page::<F>(seed, &violation, &events);
+    if let Err(error) = &page {
+        message += &format!("\n(cannot write the run's page: {error})");
+    }
+    let schedule = [cluster].into_iter().chain(faults(&events)).collect();
+    Failure { kind, message, protocol: F::NAME, seed, schedule, page: page.ok(), is_reproducible }
+}
+
+/// One line for each fault of a run.
+fn faults(events: &[Happening]) -> Vec<String> {
+    let is_fault = |event: &&Happening| {
+        matches!(event.what, What::Injected { .. } | What::Fault(_) | What::Mended { .. })
+    };
+    let line = |event: &Happening| {
+        let node = event.node.map(|node| format!("{node:?} ")).unwrap_or_default();
+        format!("{:?} {node}{}", event.at, event.what.text())
+    };
+    let mut lines: Vec<String> = events.iter().filter(is_fault).map(line).collect();
+    if lines.len() > FAULTS_MAX {
+        let earlier = lines.len() - FAULTS_MAX;
+        lines.splice(..earlier, [format!("({earlier} earlier ones are on the page)")]);
+    }
+    lines
+}
+
+fn write_page<F: Family>(seed: u64, violation: &Violation, events: &[Happening]) -> io::Result<PathBuf> {
+    // Cargo's test runner names each thread after its test.
+    let test = thread::current().name().filter(|name| *name != "main").unwrap_or_default().to_owned();
+    let command = format!("{SEED_VARIABLE}={seed} cargo test {test}");
+    let run = diagram::Run {
+        protocol: F::NAME,
+        command: command.trim_end(),
+        term: F::term,
+        violation: Some(violation),
+        happenings: events,
+    };
+    let directory = page_directory();
+    fs::create_dir_all(&directory)?;
+    let name = format!("{}-{seed}-{test}", F::NAME).replace(|letter: char| !letter.is_alphanumeric(), "-");
+    let path = directory.join(format!("{}.html", name.trim_end_matches('-')));
+    fs::write(&path, diagram::page(&run, &Filter::default()))?;
+    Ok(path)
+}
+
+/// A directory in cargo's target directory, if this program runs from there; otherwise a temporary one.
+fn page_directory() -> PathBuf {
+    let program = env::current_exe().unwrap_or_default();
+    match program.ancestors().find(|directory| directory.join("CACHEDIR.TAG").is_file()) {
+        Some(target) => target.join("synod-sim"),
+        None => env::temp_dir().join(format!("synod-sim-{}", std::process::id())),
+    }
+}

@@ -1,0 +1,162 @@
+//! Tests a state machine in a simulated cluster, under crashes, partitions and disk faults.
+//!
+//! The nodes are the production code; their clocks, network and disks are simulated, and a seed determines each run.
+//!
+//! ```
+//! # use synod::{BoxError, StateMachine};
+//! # #[derive(Clone, Debug, Default, PartialEq)]
+//! # struct Counter(u64);
+//! # impl StateMachine for Counter {
+//! #     type Command = u64;
+//! #     type Reply = u64;
+//! #     fn apply(&mut self, amount: u64) -> u64 { self.0 += amount; self.0 }
+//! #     fn snapshot(&self) -> Vec<u8> { synod::encode(&self.0) }
+//! #     fn restore(&mut self, bytes: &[u8]) -> Result<(), BoxError> { self.0 = synod::decode(bytes)?; Ok(()) }
+//! # }
+//! use synod::sim::Simulation;
+//!
+//! Simulation::new(Counter::default, |rng| 2 * rng.below(10))
+//!     .invariant(|counter| counter.0 % 2 == 0)
+//!     .model(0, |total, amount| {
+//!         *total += amount;
+//!         *total
+//!     })
+//!     .seeds(1..=10)
+//!     .check();
+//! ```
+
+mod campaign;
+mod difference;
+mod panics;
+mod protocols;
+mod report;
+mod subject;
+
+use std::fmt::Debug;
+use std::ops::RangeInclusive;
+use std::panic::Location;
+use std::rc::Rc;
+use std::time::Duration;
+
+pub use protocols::Simulate;
+pub use report::{Failure, FailureKind, Summary};
+pub use synod_core::Rng;
+
+use crate::StateMachine;
+use crate::protocol::Raft;
+use subject::{Invariant, Setup};
+
+/// A state machine whose states and replies can be compared and printed. Implemented automatically.
+pub trait Testable:
+    StateMachine<Command: Debug, Reply: PartialEq + Debug> + Clone + PartialEq + Debug
+{
+}
+
+impl<S> Testable for S where
+    S: StateMachine<Command: Debug, Reply: PartialEq + Debug> + Clone + PartialEq + Debug
+{
+}
+
+/// A test of a state machine: one simulated cluster for each seed.
+#[must_use = "call `check` or `run`"]
+pub struct Simulation<S: Testable> {
+    setup: Setup<S>,
+    seeds: RangeInclusive<u64>,
+    duration: Duration,
+}
+
+impl<S: Testable> Simulation<S> {
+    /// A test of the machines that `machine` creates, whose clients send the commands that `command` returns.
+    ///
+    /// `command` must take all randomness from its argument. It may keep state, such as a clock: each run starts with
+    /// a fresh clone of it.
+    pub fn new(
+        machine: impl Fn() -> S + 'static,
+        command: impl FnMut(&mut Rng) -> S::Command + Clone + 'static,
+    ) -> Self {
+        let setup = Setup {
+            machine: Rc::new(machine),
+            commands: Box::new(move || Box::new(command.clone())),
+            invariants: Vec::new(),
+            model: None,
+        };
+        Simulation { setup, seeds: 1..=50, duration: Duration::from_secs(10) }
+    }
+
+    /// Adds a condition that must hold after every command.
+    #[track_caller]
+    pub fn invariant(mut self, holds: impl Fn(&S) -> bool + 'static) -> Self {
+        self.setup.invariants.push(Invariant { holds: Rc::new(holds), location: Location::caller() });
+        self
+    }
+
+    /// Sets a simple implementation without replication. It gets the commands in the order of the log, and every
+    /// reply of the state machine must equal its reply.
+    pub fn model<M: Clone + 'static>(
+        mut self,
+        initial: M,
+        apply: impl Fn(&mut M, S::Command) -> S::Reply + 'static,
+    ) -> Self {
+        let apply = Rc::new(apply);
+        self.setup.model = Some(Box::new(move || {
+            let (mut state, apply) = (initial.clone(), apply.clone());
+            Box::new(move |command| apply(&mut state, command))
+        }));
+        self
+    }
+
+    /// Sets the seeds; by default 1 to 50. The environment variable `SYNOD_SIM_SEED` replaces them with one seed.
+    pub fn seeds(self, seeds: RangeInclusive<u64>) -> Self {
+        Simulation { seeds, ..self }
+    }
+
+    /// Runs only this seed.
+    pub fn seed(self, seed: u64) -> Self {
+        self.seeds(seed..=seed)
+    }
+
+    /// Sets the simulated time with faults in each run; by default 10 s. Afterwards the cluster must recover.
+    pub fn duration(self, duration: Duration) -> Self {
+        Simulation { duration, ..self }
+    }
+
+    /// Runs the seeds with Raft, up to the first failure.
+    ///
+    /// # Errors
+    /// The failure, after its faults have been reduced to those that it needs.
+    ///
+    /// # Panics
+    /// If there are no seeds, or `SYNOD_SIM_SEED` is not a number.
+    pub fn run(&self) -> Result<Summary, Failure> {
+        self.run_with::<Raft>()
+    }
+
+    /// As [`run`](Self::run), with another protocol.
+    ///
+    /// # Errors
+    /// As [`run`](Self::run).
+    pub fn run_with<P: Simulate>(&self) -> Result<Summary, Failure> {
+        P::simulate(self)
+    }
+
+    /// As [`run`](Self::run), for a `#[test]`.
+    ///
+    /// # Panics
+    /// With the report of a failure.
+    #[track_caller]
+    pub fn check(&self) -> Summary {
+        self.check_with::<Raft>()
+    }
+
+    /// As [`check`](Self::check), with another protocol.
+    ///
+    /// # Panics
+    /// With the report of a failure.
+    #[track_caller]
+    pub fn check_with<P: Simulate>(&self) -> Summary {
+        match self.run_with::<P>() {
+            Ok(summary) => summary,
+            Err(failure) => panic!("{failure}"),
+        }
+    }
+}

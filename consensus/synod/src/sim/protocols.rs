@@ -1,0 +1,84 @@
+//! What the simulator needs to know about a protocol.
+
+use std::marker::PhantomData;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use synod_core::{Described, Order, Rng};
+use synod_sim::families::Simulated;
+use synod_sim::family::{Consistency, Disruption, Family};
+
+use super::{Failure, Simulation, Summary, Testable, campaign};
+use crate::protocol::{MultiPaxos, Paxos, PrimaryBackup, Raft};
+
+/// A protocol that can be simulated. It must deliver in one order, never undo a decision, and serve linearizable reads.
+pub trait Simulate: Described + 'static {
+    /// The cluster sizes that it supports.
+    const NODES: RangeInclusive<u64> = 1..=9;
+
+    /// The options of a run, which may be random.
+    fn options(_rng: &mut Rng) -> Self::Options {
+        Self::Options::default()
+    }
+
+    /// The longest time in which a healthy cluster replies; usually the longest election timeout. Faults and network
+    /// delays are scaled to it, and a cluster must recover within 30 times this time.
+    fn timeout(options: &Self::Options) -> Duration;
+
+    /// Our protocols override this, because the simulator also checks their logs and promises.
+    #[doc(hidden)]
+    fn simulate<S: Testable>(simulation: &Simulation<S>) -> Result<Summary, Failure> {
+        const { assert!(matches!(Self::ORDER, Order::Total), "a state machine needs a total order") };
+        campaign::run::<Custom<Self>, S>(simulation, &[])
+    }
+}
+
+/// An application's own protocol.
+struct Custom<P>(PhantomData<P>);
+
+impl<P: Simulate> Family for Custom<P> {
+    type Protocol = P;
+    const LEVEL: Consistency = Consistency::Linearizable;
+
+    fn nodes() -> RangeInclusive<u64> {
+        P::NODES
+    }
+
+    fn options(rng: &mut Rng) -> P::Options {
+        P::options(rng)
+    }
+
+    fn election_timeout(options: &P::Options) -> Duration {
+        P::timeout(options)
+    }
+
+    /// Progress in spite of half-connected nodes is more than most protocols promise.
+    fn disruption(_: &P::Options) -> Disruption {
+        Disruption::Harmful
+    }
+}
+
+macro_rules! built_in {
+    ($($protocol:ident $options:expr;)*) => { $(
+        impl Simulate for $protocol {
+            fn options(rng: &mut Rng) -> Self::Options {
+                Simulated::<Self>::options(rng)
+            }
+
+            fn timeout(options: &Self::Options) -> Duration {
+                Simulated::<Self>::answer_within(options)
+            }
+
+            fn simulate<S: Testable>(simulation: &Simulation<S>) -> Result<Summary, Failure> {
+                campaign::run::<Simulated<Self>, S>(simulation, &$options)
+            }
+        }
+    )* };
+}
+
+built_in! {
+    Raft [];
+    MultiPaxos [];
+    Paxos [];
+    PrimaryBackup [("replication", "sync")];
+}

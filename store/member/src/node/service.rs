@@ -1,0 +1,106 @@
+//! The store as the engine's service: completes calls, saves the peers' addresses, and wakes watchers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use synod::engine::{Job, KnownPeers, Service};
+use synod_core::{NodeId, Time};
+use synod_front::backend::Waiter;
+use synod_front::background;
+use synod_front::outcome::Outcome;
+use synod_net::Address;
+
+use super::machine::SharedMachine;
+use super::shared::Shared;
+use crate::folder::Membership;
+use crate::pacing;
+
+/// The store's part of the event loop.
+pub(crate) struct StoreService {
+    shared: Arc<Shared>,
+    /// The content of the identity file.
+    membership: Membership,
+    /// The earliest time for the next wake-up of watch streams.
+    wake_at: Time,
+}
+
+/// What the identity file knows of the peers.
+pub(crate) fn known_peers(membership: &Membership) -> KnownPeers {
+    let texts = |(id, urls): (NodeId, Vec<Address>)| (id, urls.iter().map(Address::to_string).collect());
+    KnownPeers {
+        addresses: membership.addresses().into_iter().map(texts).collect(),
+        levels: membership.levels.clone(),
+    }
+}
+
+impl StoreService {
+    pub(crate) fn new(shared: Arc<Shared>, membership: Membership) -> StoreService {
+        StoreService { shared, membership, wake_at: Time::ZERO }
+    }
+}
+
+impl Service for StoreService {
+    type Machine = SharedMachine;
+    type Writer = Waiter;
+
+    fn written(&mut self, writer: Waiter, payload_bytes: usize, outcome: Outcome) {
+        self.shared.admission.leave(payload_bytes);
+        if outcome.is_err() {
+            self.shared.admission.failed.fetch_add(1, Relaxed);
+        }
+        writer.complete(outcome);
+    }
+
+    fn is_gone(&self, writer: &Waiter) -> bool {
+        writer.is_gone()
+    }
+
+    fn save_peers(&mut self, peers: &KnownPeers) -> Option<Job> {
+        let parse =
+            |urls: &[String]| urls.iter().filter_map(|url| Address::parse("peer-urls", url).ok()).collect();
+        let mut addresses: BTreeMap<NodeId, Vec<Address>> =
+            peers.addresses.iter().map(|(id, urls)| (*id, parse(urls))).collect();
+        addresses.retain(|_, urls| !urls.is_empty());
+        if addresses != self.membership.addresses() {
+            tracing::info!(peers = addresses.len(), "the peers' addresses have changed");
+            self.membership.peers = addresses;
+        } else if peers.levels == self.membership.levels {
+            return None;
+        }
+        self.membership.levels.clone_from(&peers.levels);
+        let membership = self.membership.clone();
+        Some(Box::new(move || membership.save().map_err(std::io::Error::other)))
+    }
+
+    /// Wakes the watch streams with events. After many of them, commands are processed first, so that their events
+    /// reach each stream in one message.
+    fn after_turn(&mut self, now: Time) -> Option<Time> {
+        let mut store = self.shared.store.write();
+        let hub = store.hub();
+        let ready = if now >= self.wake_at { hub.take_ready() } else { Vec::new() };
+        let is_wake_due = hub.is_ready();
+        let scrubbed = (!store.is_scrubbing()).then(|| store.compacted());
+        let answers = store.take_answers();
+        // The woken tasks will read the store.
+        drop(store);
+        if let Some(signer) = self.shared.signer.get()
+            && !answers.is_empty()
+        {
+            signer.keep(answers);
+        }
+        if let Some(compacted) = scrubbed {
+            self.shared.scrubbed.send_if_modified(|done| std::mem::replace(done, compacted) != compacted);
+        }
+        if !ready.is_empty() {
+            let streams = ready.len();
+            let connections = self.shared.wakers.wake(ready);
+            self.wake_at = now + pacing::pause_after(streams, connections);
+        }
+        is_wake_due.then_some(self.wake_at)
+    }
+
+    fn needs_the_core(&self) -> bool {
+        background::has_short_work()
+    }
+}
