@@ -25,7 +25,13 @@ fn commit_from_git() -> Option<String> {
     for path in sources.filter(|path| path.exists()) {
         println!("cargo::rerun-if-changed={}", path.display());
     }
-    let output =
-        Command::new("git").args(["describe", "--always", "--dirty", "--exclude=*"]).output().ok()?;
+    let commit = git(&["rev-parse", "--short=8", "HEAD"])?;
+    let is_clean = git(&["status", "--porcelain", "--untracked-files=no"])?.is_empty();
+    Some(if is_clean { commit } else { format!("{commit}-dirty") })
+}
+
+/// A build must not lock the index, or a commit at the same moment would fail.
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").arg("--no-optional-locks").args(arguments).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

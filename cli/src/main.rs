@@ -16,9 +16,12 @@ use synod_ctl::target::Target;
 use synod_ctl::words::{self, Dialect};
 use synod_server::{contract, demo, descriptors, keygen, proxy, recover, serve};
 
+/// The release, and the commit if the build knew it (`build.rs`).
+const VERSION: &str = env!("SYNOD_VERSION");
+
 /// Run, break and prove consensus: a replicated key-value store that etcd's clients can use.
 #[derive(Parser)]
-#[command(name = "synod", version)]
+#[command(name = "synod", version = VERSION)]
 struct Cli {
     #[command(flatten)]
     target: Target,
@@ -169,6 +172,7 @@ fn main() -> ExitCode {
         Command::Bench(options) => synod_load::run(&cli.target, &options),
         Command::Proxy(options) => proxy::run(&cli.target, &options),
         Command::Recover(options) => recover::run(&options),
+        Command::Client(synod_ctl::Command::Version) => synod_ctl::version(VERSION),
         Command::Client(command) => synod_ctl::run(&cli.target, &command),
         #[cfg(feature = "lab")]
         Command::Claim(command) => synod_claims::run(&command),

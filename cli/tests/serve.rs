@@ -286,6 +286,19 @@ fn wrong_flags_get_one_clear_sentence() {
     assert!(String::from_utf8_lossy(&child.stderr).contains("conflicting environment variable ETCD_NAME"));
 }
 
+/// Scripts take the second word as the release; the commit follows it.
+#[test]
+fn the_version_names_the_release_and_the_commit() {
+    let version = env!("SYNOD_VERSION");
+    assert_eq!(version.split(' ').next(), Some(env!("CARGO_PKG_VERSION")));
+    for (argument, line) in
+        [("--version", format!("synod {version}")), ("version", format!("synod version: {version}"))]
+    {
+        let (status, output) = ended(Command::new(SYNOD).arg(argument));
+        assert!(status.success() && output.lines().next() == Some(&line), "{output}");
+    }
+}
+
 /// Under the name `etcd` the program has etcd's command line and messages.
 #[test]
 fn under_the_name_etcd_it_is_etcd() {

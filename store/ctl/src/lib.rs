@@ -53,6 +53,7 @@ use anyhow::Result;
 use clap::Subcommand;
 
 pub use self::check::Check;
+pub use self::maintenance::version;
 use self::style::Style;
 use self::target::{Connection, Target};
 use self::usage::{etcdctl_status, with_status};
@@ -151,7 +152,7 @@ fn finish(target: &Target, work: impl AsyncFnOnce() -> Result<ExitCode>) -> Exit
 async fn carry_out(target: &Target, command: &Command) -> Result<ExitCode> {
     // These talk to no cluster, or to another one.
     match command {
-        Command::Version => return Ok(maintenance::version()),
+        Command::Version => return Ok(version(env!("CARGO_PKG_VERSION"))),
         Command::Snapshot(command) if command.is_offline() => {
             return snapshot::offline(target.write_out.of_rows(), command);
         }

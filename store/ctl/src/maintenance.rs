@@ -118,11 +118,11 @@ pub(super) async fn downgrade(connection: &Connection, downgrade: &Downgrade) ->
     Ok(ExitCode::SUCCESS)
 }
 
-/// `version`: of this program, and of the API that it speaks.
-pub(crate) fn version() -> ExitCode {
+/// `version`: prints the version of the program and of the API that it speaks.
+pub fn version(program_version: &str) -> ExitCode {
     let own = match Style::get().is_etcdctl {
         true => format!("etcdctl version: {ETCD_VERSION}"),
-        false => format!("synod version: {}", env!("CARGO_PKG_VERSION")),
+        false => format!("synod version: {program_version}"),
     };
     print::say(&format!("{own}\nAPI version: {}", api_version()));
     ExitCode::SUCCESS
