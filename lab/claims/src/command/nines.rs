@@ -12,6 +12,7 @@ use serde_json::json;
 use synod_chart::{Axis, Chart, Color, page, progress};
 use synod_check::formats;
 use synod_sim::families::RaftFamily;
+use synod_sim::swarm::Detection;
 
 use super::flags::Common;
 use super::sheet::{Sheet, Table};
@@ -81,10 +82,11 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
         .checked_add(count)
         .ok_or_else(|| anyhow::anyhow!("--seed and --years add up to more than 2^64; lower --seed"))?;
     let rates = rates(options)?;
-    let mut lived: Vec<LongRunResult> = Vec::new();
+    let (mut lived, mut timed_out): (Vec<LongRunResult>, Vec<LongRunResult>) = Default::default();
     for seed in seed..last {
         progress::step(lived.len(), count as usize, "years");
-        lived.push(year::live::<RaftFamily>(seed, members, &rates)?);
+        lived.push(year::live::<RaftFamily>(seed, members, &rates, Detection::Adaptive)?);
+        timed_out.push(year::live::<RaftFamily>(seed, members, &rates, Detection::Off)?);
     }
     progress::step(lived.len(), count as usize, "years");
     let (up, success) = (year::up(&lived, seed), year::success(&lived, seed));
@@ -111,11 +113,11 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
         claim: "A cluster answers whenever a majority of its members is up and connected, except during elections. \
          Its downtime depends on its size, and on the failures that its members have in common.".to_owned(),
         verdict,
-        tables: vec![calendar(), from_members(), measured(&lived, up, success), causes(&lived, &rates), takeovers(&lived)],
+        tables: vec![calendar(), from_members(), measured(&lived, up, success), causes(&lived, &rates), takeovers(&lived), detection(&lived, &timed_out)],
         notes: vec![
             "Each member has one client that writes all the time. Down: none of them was answered for 100 ms. The \
              share of requests is computed from these outages, \
-             for a client that finds a working member. The election timeout is 1 to 2 s."
+             for a client that finds a working member. A lost leader is detected as in the server with default flags."
                 .to_owned(),
             format!(
                 "Of each year, {} were simulated on average: from each change until every member of a majority \
@@ -130,7 +132,7 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
         ],
         picture: picture(members, up),
         command,
-        data: json!({ "nines": nines::nines(), "up": up, "success": success, "years": lived }),
+        data: json!({ "nines": nines::nines(), "up": up, "success": success, "years": lived, "years_by_timeout": timed_out }),
     })
 }
 
@@ -219,6 +221,35 @@ fn causes(lived: &[LongRunResult], rates: &Rates) -> Table {
             format!("{} to {}", duration(least.as_secs_f64()), duration(most.as_secs_f64())),
             lived.iter().filter_map(|year| year.causes.get(cause)).sum::<u32>().to_string(),
             duration(down.get(cause).copied().unwrap_or(0.0)),
+        ]);
+    }
+    table
+}
+
+/// The same years with the failure detector, and with the election timeout alone.
+fn detection(detected: &[LongRunResult], timed_out: &[LongRunResult]) -> Table {
+    let columns = [
+        "a lost leader is detected by",
+        "outages a year",
+        "down a year with a majority up",
+        "nines with a majority up",
+        "failover, median",
+    ];
+    let mut table = Table::new("What fast failover buys", &columns);
+    for (name, years) in
+        [("closed connections and beats", detected), ("the election timeout alone", timed_out)]
+    {
+        let mean = |of: fn(&LongRunResult) -> f64| years.iter().map(of).sum::<f64>() / years.len() as f64;
+        let down = mean(|year| year.seconds_down() - year.down_skipped);
+        let takeovers = years.iter().flat_map(|year| &year.takeovers);
+        let mut failovers: Vec<Duration> = takeovers.map(|times| Duration::from_secs_f64(times[2])).collect();
+        failovers.sort_unstable();
+        table.row([
+            name.to_owned(),
+            format!("{:.1}", mean(|year| year.outages.len() as f64)),
+            span(down),
+            format!("{:.2}", nines::count(1.0 - down / YEAR.as_secs_f64())),
+            crate::lab::quantile(&failovers, 0.5).map_or("-".to_owned(), |time| span(time.as_secs_f64())),
         ]);
     }
     table

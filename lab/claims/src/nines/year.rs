@@ -18,6 +18,8 @@ use serde::Serialize;
 use synod_core::{NodeId, Rng, Role, Time};
 use synod_simulate::store::Ask;
 
+use synod_sim::swarm::Detection;
+
 use super::faults::{ActiveFaults, Cause, Change, Edge, Rates, calendar};
 use super::{Share, YEAR};
 use crate::lab::{self, Agenda, Family, ReadLevel, RunOptionsError, World, is_answered};
@@ -161,7 +163,7 @@ impl<F: Family> Year<F> {
     fn live_through(&mut self, change: &Change, gap: Duration) -> Result<(), String> {
         let (began, elected) = (self.world.now(), self.world.elected());
         let term = elected.map_or(0, |(.., term)| term);
-        let lost_leader = self.world.leader().filter(|leader| {
+        let mut lost_leader = self.world.leader().filter(|leader| {
             change.edge != Edge::Ends && change.cause != Cause::Common && change.member == *leader
         });
         let had_quorum = self.faults.quorum().is_some();
@@ -186,13 +188,6 @@ impl<F: Family> Year<F> {
             }
             for (since, until) in self.run_clients((now + Duration::from_millis(5)).min(end)) {
                 self.count_outage(until.since(since));
-                if let Some(noticed) = noticed
-                    && since <= began + LIMIT
-                    && let Some((at, ..)) = self.world.elected().filter(|now| Some(*now) != elected)
-                {
-                    let seconds = |at: Time| at.since(began).as_secs_f64();
-                    self.result.takeovers.push([noticed, at, until].map(seconds));
-                }
             }
             if let Some(violation) = self.world.violation() {
                 return Err(violation.to_string());
@@ -201,6 +196,13 @@ impl<F: Family> Year<F> {
                 && lost_leader.is_some_and(|leader| is_noticed(&self.world, self.nodes, leader, term))
             {
                 noticed = Some(self.world.now());
+            }
+            if let Some((at, ..)) = self.world.elected().filter(|now| Some(*now) != elected)
+                && self.answers.latest() > at
+                && let Some(noticed) = noticed.filter(|_| lost_leader.take().is_some())
+            {
+                let seconds = |at: Time| at.since(began).as_secs_f64();
+                self.result.takeovers.push([noticed.min(at), at, self.answers.latest()].map(seconds));
             }
         }
         self.result.simulated += self.world.now().since(began).as_secs_f64();
@@ -217,13 +219,20 @@ impl<F: Family> Year<F> {
 ///
 /// # Errors
 /// When the protocol cannot run on so many members.
-pub fn live<F: Family>(seed: u64, nodes: u64, rates: &Rates) -> Result<LongRunResult, RunOptionsError> {
+pub fn live<F: Family>(
+    seed: u64,
+    nodes: u64,
+    rates: &Rates,
+    detection: Detection,
+) -> Result<LongRunResult, RunOptionsError> {
     let mut plan = lab::plan::<F>(
         seed,
         nodes,
         &[("election_timeout", "1s"), ("election_jitter", "1s"), ("heartbeat", "100ms")],
     )?;
     plan.patience = Duration::from_millis(400);
+    // As in the server, a request waits through an election.
+    (plan.detection, plan.waits_for_leader) = (detection, true);
     // Without snapshots each restart would replay the whole year.
     plan.snapshot_every = 1000;
     let mut world = World::<F>::new(seed, plan, Default::default());
