@@ -1,15 +1,16 @@
-//! The list of commands in `synod --help`, grouped under headings.
+//! The list of commands in `synod --help`, grouped under headings; and the commands that a build may lack.
 
 use std::fmt::Write as _;
 
 use clap::Command;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 /// The commands of the feature `lab`.
-pub(crate) const LAB_COMMANDS: &[&str] =
+const LAB_COMMANDS: &[&str] =
     &["play", "simulate", "test", "check", "bench", "cap", "flp", "tickets", "nines", "agreement", "window"];
 
 /// The usage line of the program itself.
-pub(crate) const USAGE: &str = "synod [OPTIONS] [COMMAND]";
+const USAGE: &str = "synod [OPTIONS] [COMMAND]";
 
 /// The headings with their commands, in the order of the help.
 const GROUPS: &[(&str, &[&str])] = &[
@@ -32,6 +33,14 @@ pub(crate) fn group_commands(root: Command) -> Command {
         .override_usage(USAGE)
         .before_help(list)
         .help_template("{about-with-newline}\n{usage-heading} {usage}\n\n{before-help}{all-args}")
+}
+
+/// The laboratory command that a usage error is about, in a build without the laboratory.
+pub(crate) fn missing_lab_command(error: &clap::Error) -> Option<&str> {
+    let ContextValue::String(name) = error.get(ContextKind::InvalidSubcommand)? else { return None };
+    let is_top_level = error.get(ContextKind::Usage)?.to_string().contains(USAGE);
+    let is_missing = error.kind() == ErrorKind::InvalidSubcommand && is_top_level;
+    (is_missing && LAB_COMMANDS.contains(&name.as_str())).then_some(name)
 }
 
 /// The commands that this build has, each with its description.
@@ -72,6 +81,25 @@ mod tests {
         commands.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(commands, grouped);
+    }
+
+    /// Without the laboratory, the help has no heading for it, and its commands are recognized.
+    #[test]
+    fn missing_commands_are_recognized() {
+        let mut root =
+            Command::new("synod").subcommand(Command::new("lease").subcommand(Command::new("list")));
+        root.build();
+        let mut root = group_commands(root);
+        assert!(!root.render_help().to_string().contains("Laboratory"));
+        for (line, expected) in [
+            ("synod simulate --seed=1", Some("simulate")),
+            ("synod help play", Some("play")),
+            ("synod lease check", None),
+            ("synod nonsense", None),
+        ] {
+            let error = root.try_get_matches_from_mut(line.split(' ')).expect_err(line);
+            assert_eq!(missing_lab_command(&error), expected, "{line}");
+        }
     }
 
     /// The help lists every command once, on one line of a terminal with 100 columns.

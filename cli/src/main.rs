@@ -9,7 +9,6 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use synod_ctl::target::Target;
@@ -122,12 +121,7 @@ fn parse(words: Vec<OsString>) -> Cli {
 
 /// Prints help or a usage error, and exits.
 fn exit(error: &clap::Error) -> ! {
-    if !cfg!(feature = "lab")
-        && error.kind() == ErrorKind::InvalidSubcommand
-        && error.get(ContextKind::Usage).is_some_and(|usage| usage.to_string().contains(help::USAGE))
-        && let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)
-        && help::LAB_COMMANDS.contains(&name.as_str())
-    {
+    if let Some(name) = help::missing_lab_command(error) {
         eprintln!(
             "synod {name}: this command is part of the laboratory, which this build does not include; \
              build synod with the feature `lab` (without --no-default-features)"

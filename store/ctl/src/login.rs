@@ -12,7 +12,7 @@ use super::usage::Usage;
 /// The user; the flags are etcdctl's.
 #[derive(Args, Clone, Default)]
 #[group(skip)]
-pub(crate) struct Login {
+pub struct Login {
     /// User, as NAME or NAME:PASSWORD; prompts for the password if none is given
     #[arg(id = "login-user", long = "user", global = true, value_name = "NAME[:PASSWORD]")]
     #[arg(env = "ETCDCTL_USER", hide_env_values = true, help_heading = "Cluster")]
@@ -38,8 +38,11 @@ impl Login {
         if has_password { Some(user) } else { user.split(':').next() }
     }
 
-    /// Makes all connections of this process in the user's name.
-    pub(crate) fn register(&self) -> Result<()> {
+    /// Logs all connections of this process in as this user.
+    ///
+    /// # Errors
+    /// If the password is needed and cannot be read.
+    pub fn register(&self) -> Result<()> {
         if let Some((name, password)) = identity(self.user.as_deref(), self.password.as_deref(), "")? {
             synod_client::login::register(&name, &password);
         }

@@ -68,8 +68,9 @@ pub struct Target {
     /// The TLS flags.
     #[command(flatten)]
     pub security: Security,
+    /// The flags for the user.
     #[command(flatten)]
-    pub(crate) login: Login,
+    pub login: Login,
     #[arg(skip)]
     pub(super) limits: Limits,
 }
