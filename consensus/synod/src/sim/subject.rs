@@ -63,12 +63,17 @@ impl<S: Testable> fmt::Debug for Request<S> {
 }
 
 /// The answer to a request.
-#[derive(Clone)]
 pub(super) struct Response<S: Testable> {
     /// The number of commands in the state that gave it.
     position: u64,
     /// `None` for a read, and for a command of the node itself.
     reply: Option<Rc<S::Reply>>,
+}
+
+impl<S: Testable> Clone for Response<S> {
+    fn clone(&self) -> Self {
+        Response { position: self.position, reply: self.reply.clone() }
+    }
 }
 
 impl<S: Testable> fmt::Debug for Response<S> {
