@@ -22,6 +22,8 @@ const BACKOFF_DOUBLINGS_MAX: u32 = 4;
 pub(crate) struct Detector {
     /// The last beat, unless the next gap says nothing about the link.
     last_beat: Option<Time>,
+    /// Whether a beat has arrived since the connection changed. The peer's own connection may take longer.
+    is_beating: bool,
     samples: u32,
     longest_gap: Duration,
     doublings: u32,
@@ -30,6 +32,7 @@ pub(crate) struct Detector {
 
 impl Detector {
     pub(crate) fn on_beat(&mut self, now: Time, settings: &Settings) {
+        self.is_beating = true;
         let gap = self.last_beat.replace(now).map(|last| now.since(last));
         // A longer silence was an outage by any standard.
         if let Some(gap) = gap.filter(|gap| *gap < settings.election_timeout) {
@@ -41,7 +44,11 @@ impl Detector {
         }
     }
 
-    /// The connection has changed, or this member was paused.
+    pub(crate) fn on_reconnect(&mut self) {
+        (self.last_beat, self.is_beating) = (None, false);
+    }
+
+    /// This member was paused.
     pub(crate) fn skip_gap(&mut self) {
         self.last_beat = None;
     }
@@ -52,7 +59,7 @@ impl Detector {
 
     /// The silence after which the peer is suspected.
     pub(crate) fn timeout(&self, settings: &Settings) -> Duration {
-        let is_measured = self.samples >= SAMPLES_MIN && self.last_beat.is_some();
+        let is_measured = self.samples >= SAMPLES_MIN && self.is_beating;
         if settings.detection != Detection::Adaptive || !is_measured {
             return settings.election_timeout;
         }

@@ -70,6 +70,11 @@ impl PeerHealth {
         self.is_closed || self.is_silent
     }
 
+    /// The leader's own word counts, because its flags may differ from this member's.
+    fn leads_without_leases(&self, term: u64) -> bool {
+        self.led == Some((term, false))
+    }
+
     /// When it counts as silent, unless it does already.
     fn silent_at(&self, settings: &Settings) -> Option<Time> {
         let timeout = match self.expects {
@@ -107,8 +112,9 @@ pub(crate) struct Liveness {
 
 impl Liveness {
     /// Whether requests should not be sent to this leader.
-    pub(crate) fn rules_out(&self, leader: NodeId, term: u64) -> bool {
-        self.is_isolated || self.suspects_leader && self.leader == Some((leader, term))
+    pub(crate) fn rules_out(&self, leader: NodeId) -> bool {
+        self.is_isolated
+            || self.suspects_leader && self.leader.is_some_and(|(suspected, _)| suspected == leader)
     }
 }
 
@@ -190,7 +196,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.note_time(now);
         self.liveness.check_at = Time::ZERO;
         let peer = self.liveness.peers.entry(id).or_insert_with(|| PeerHealth::new(now));
-        peer.detector.skip_gap();
+        peer.detector.on_reconnect();
         peer.is_closed = !matches!(event, LinkEvent::Up(_));
         if let LinkEvent::Up(level) = event {
             (peer.heard, peer.is_silent) = (now, false);
@@ -247,11 +253,14 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let (leader, term) = (self.seen.standing.leader, self.seen.standing.term);
         let known =
             leader.map(|leader| (leader, term)).or(self.liveness.leader.filter(|(_, led)| *led == term));
-        if std::mem::replace(&mut self.liveness.leader, known) != known {
-            (self.liveness.agreed_since, self.liveness.suspects_leader) = (None, false);
+        let before = std::mem::replace(&mut self.liveness.leader, known);
+        if before != known {
+            self.liveness.agreed_since = None;
+            // During a view change PBFT still names the old primary.
+            self.liveness.suspects_leader &= before.unzip().0 == known.unzip().0;
         }
         let followed = known.and_then(|(leader, _)| Some((leader, self.liveness.peers.get(&leader)?)));
-        let Some((leader, peer)) = followed else { return };
+        let Some((leader, peer)) = followed else { return self.liveness.suspects_leader = false };
         let has_resigned = peer.led.is_some_and(|(led, _)| led == term)
             && peer.beat.as_ref().is_some_and(|(_, beat)| beat.leader != Some(leader));
         let is_lost = peer.is_unreachable() || has_resigned;
@@ -265,8 +274,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             self.outside.host.report(Report::LeaderSuspected);
         }
         self.liveness.suspects_leader = is_lost;
-        // The leader's own word counts, because its flags may differ from this member's.
-        if is_lost && peer.led == Some((term, false)) {
+
+        if is_lost && peer.leads_without_leases(term) {
             self.replica.hint(now, Hint::LeaderLost { leader, term });
         }
     }
@@ -326,7 +335,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let Liveness { peers, suspects_leader, is_isolated, sync_time, .. } = &self.liveness;
         let beat = Beat {
             term: self.seen.standing.term,
-            leader: self.seen.standing.leader.filter(|_| !suspects_leader && !(*is_isolated && self.leads())),
+            leader: self.seen.standing.leader.filter(|_| !(*suspects_leader || *is_isolated && self.leads())),
             uses_leases: self.replica.protocol().uses_leases(),
             last: self.seen.last,
             priority: self.settings.leader_priority,
@@ -351,6 +360,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     fn campaign_if_due(&mut self, now: Time) -> Option<Time> {
         let (me, heartbeat) = (self.id(), self.settings.heartbeat);
         let (leader, term) = self.liveness.leader?;
+        self.liveness.peers.get(&leader).filter(|peer| peer.leads_without_leases(term))?;
         let is_leaderless = |beat: &&Beat| beat.term == term && beat.leader.is_none();
         let agreeing = |id| self.beat_of(now, id).filter(is_leaderless).filter(|_| id != leader);
         if !self.liveness.suspects_leader || !self.is_quorum(|id| agreeing(id).is_some()) {

@@ -175,9 +175,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     fn coordinator(&self, now: Time, status: &Status, has_majority: bool) -> Option<NodeId> {
         match P::COORDINATOR {
-            Coordinator::Leader => {
-                status.leader.filter(|leader| !self.liveness.rules_out(*leader, status.term))
-            }
+            Coordinator::Leader => status.leader.filter(|leader| !self.liveness.rules_out(*leader)),
             Coordinator::Majority if !has_majority => None,
             // Without a total order, each member manages its own revisions and quota.
             Coordinator::Anyone if P::ORDER == Order::Causal => Some(self.id()),
