@@ -10,9 +10,9 @@ use synod_check::history::ModelKind;
 use synod_check::ladder;
 use synod_check::verdict::{Level, Report};
 use synod_core::{Described as _, NodeId, Rng, Time};
-use synod_simulate::store::{Ended, Record};
-use synod_simulate::store::{Answer, Said};
 use synod_sim::world::PlanOf;
+use synod_simulate::store::{Answer, Said, draw};
+use synod_simulate::store::{Ended, Record};
 
 pub use synod_sim::family::Family;
 pub use synod_sim::faults::{FaultKind, FaultSet};
@@ -143,7 +143,7 @@ pub fn rough_plan<F: Family>(
     faults: FaultSet,
     lasts: Duration,
 ) -> Result<PlanOf<F>, RunOptionsError> {
-    use synod_sim::swarm::{Detection, RunOptions, draw};
+    use synod_sim::swarm::{Detection, RunOptions};
     // What a seed draws of the options is not wanted here: it is drawn from one seed for all, and set as far as it has names.
     let mut scratch = F::options(&mut Rng::new(1));
     let usual = USUAL.iter().chain(&MESSAGES).copied();

@@ -10,8 +10,8 @@ use std::time::Duration;
 use serde::Serialize;
 use synod_check::verdict::Level;
 use synod_core::{NodeId, Rng, Time};
-use synod_simulate::store::{Ended, Record};
 use synod_simulate::store::{Answer, Ask, Said};
+use synod_simulate::store::{Ended, Record};
 
 use crate::lab::{self, Agenda, Consistency, Family, Reading, RunOptionsError, World, is_answered, quantile};
 

@@ -33,7 +33,7 @@ pub struct Options {
 type Search = fn(usize) -> Result<Lasso, NotFound>;
 
 const SEARCHES: [(&str, Search); 2] =
-    [("Ben-Or without its coin", flp::coinless), ("Basic Paxos without random backoff", flp::paxos)];
+    [("Ben-Or without its coin", flp::coinless), ("Basic Paxos without random waits", flp::paxos)];
 
 pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
     let (laps, runs, replicas) = (options.laps, options.runs, options.replicas);

@@ -247,9 +247,9 @@ fn detection(detected: &[LongRunResult], timed_out: &[LongRunResult]) -> Table {
         table.row([
             name.to_owned(),
             format!("{:.1}", mean(|year| year.outages.len() as f64)),
-            span(down),
+            duration(down),
             format!("{:.2}", nines::count(1.0 - down / YEAR.as_secs_f64())),
-            crate::lab::quantile(&failovers, 0.5).map_or("-".to_owned(), |time| span(time.as_secs_f64())),
+            crate::lab::quantile(&failovers, 0.5).map_or("-".to_owned(), |time| duration(time.as_secs_f64())),
         ]);
     }
     table

@@ -8,8 +8,8 @@ use serde::Serialize;
 use synod_check::verdict::Level;
 use synod_core::{Rng, Time};
 use synod_harness::cluster::{Cluster, Program};
-use synod_simulate::store::Record;
 use synod_simulate::store::Ask;
+use synod_simulate::store::Record;
 
 use super::{Part, Stage, play};
 use crate::lab::{self, Reading, is_answered};

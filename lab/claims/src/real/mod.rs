@@ -16,8 +16,8 @@ use anyhow::{Result, bail};
 use synod_core::{NodeId, Rng, Time};
 use synod_harness::cluster::{Cluster, Program};
 use synod_harness::process::interrupted;
-use synod_simulate::store::{Ended, Record};
 use synod_simulate::store::{Answer as Told, Ask, Pair, Said};
+use synod_simulate::store::{Ended, Record};
 
 use crate::lab::Reading;
 use crate::reads;

@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_core::{NodeId, Rng, Time};
-use synod_simulate::store::{Ended, Record};
 use synod_simulate::store::Ask;
+use synod_simulate::store::{Ended, Record};
 
 use crate::lab::{self, Agenda, Family, FaultKind, FaultSet, ReadLevel, RunOptionsError, World};
 pub use keys::SEATS_MAX;
