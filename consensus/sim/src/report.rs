@@ -97,7 +97,7 @@ impl Failure {
         wishes: &RunOptions,
         violation: &Violation,
     ) -> Result<Failure, RunOptionsError> {
-        let shrunk = shrink::shrink::<F, S>(config, seed, wishes, violation)?;
+        let shrunk = shrink::shrink::<F, S>(config, seed, wishes, violation, || true)?;
         Ok(Failure {
             seed,
             property: violation.property.to_owned(),

@@ -32,7 +32,7 @@ pub struct Shrunk {
     pub faults_before: usize,
 }
 
-/// Shrinks a seed that violates `violation` with these options.
+/// Shrinks a seed that violates `violation` with these options. `may_continue` is asked before each run.
 ///
 /// # Errors
 /// If the options are invalid.
@@ -41,6 +41,7 @@ pub fn shrink<F: Family, S: Subject>(
     seed: u64,
     wishes: &RunOptions,
     violation: &Violation,
+    mut may_continue: impl FnMut() -> bool,
 ) -> Result<Shrunk, RunOptionsError> {
     let plan = swarm::draw::<F, S>(seed, wishes)?;
     let mut best = Shrunk {
@@ -50,26 +51,30 @@ pub fn shrink<F: Family, S: Subject>(
         faults_before: plan.planned.len(),
     };
     let mut runs = 0;
+    let mut may_run = || {
+        runs += 1;
+        runs <= RUNS_MAX && may_continue()
+    };
     // Requests the drawn kinds by name, so that a calmer seed still draws them.
-    if !attempt::<F, S>(config, seed, &mut best, &mut runs, |_| {})? {
+    if !attempt::<F, S>(config, seed, &mut best, &mut may_run, |_| {})? {
         best.wishes = wishes.clone();
     }
     if violation.at < Time::ZERO + best.wishes.safety && violation.at > Time::ZERO {
         let seconds = violation.at.since(Time::ZERO).as_secs() + 1;
-        attempt::<F, S>(config, seed, &mut best, &mut runs, |wishes| {
+        attempt::<F, S>(config, seed, &mut best, &mut may_run, |wishes| {
             wishes.safety = Duration::from_secs(seconds)
         })?;
     }
     for kind in best.wishes.faults.kinds().collect::<Vec<_>>() {
-        attempt::<F, S>(config, seed, &mut best, &mut runs, |wishes| {
+        attempt::<F, S>(config, seed, &mut best, &mut may_run, |wishes| {
             wishes.faults = wishes.faults.without(kind)
         })?;
     }
     let mut kept: Vec<usize> = (0..swarm::draw::<F, S>(seed, &best.wishes)?.planned.len()).collect();
     let mut chunk = kept.len().div_ceil(2);
-    while chunk > 0 && runs < RUNS_MAX {
+    while chunk > 0 {
         let mut at = 0;
-        while at < kept.len() && runs < RUNS_MAX {
+        while at < kept.len() {
             let fewer: Vec<usize> = kept
                 .iter()
                 .enumerate()
@@ -77,7 +82,7 @@ pub fn shrink<F: Family, S: Subject>(
                 .map(|(_, n)| *n)
                 .collect();
             let tried = fewer.clone();
-            if attempt::<F, S>(config, seed, &mut best, &mut runs, |wishes| wishes.keep = Some(tried))? {
+            if attempt::<F, S>(config, seed, &mut best, &mut may_run, |wishes| wishes.keep = Some(tried))? {
                 kept = fewer;
             } else {
                 at += chunk;
@@ -94,13 +99,12 @@ fn attempt<F: Family, S: Subject>(
     config: &S::Config,
     seed: u64,
     best: &mut Shrunk,
-    runs: &mut u32,
+    may_run: &mut impl FnMut() -> bool,
     change: impl FnOnce(&mut RunOptions),
 ) -> Result<bool, RunOptionsError> {
-    if *runs >= RUNS_MAX {
+    if !may_run() {
         return Ok(false);
     }
-    *runs += 1;
     let mut wishes = best.wishes.clone();
     change(&mut wishes);
     let outcome = seed::run::<F, S>(config, seed, &wishes, Recorder::default())?;

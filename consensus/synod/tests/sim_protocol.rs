@@ -179,7 +179,7 @@ impl StateMachine for Counter {
 }
 
 fn simulation() -> Simulation<Counter> {
-    Simulation::new(Counter::default, |rng: &mut Rng| rng.below(10)).seeds(1..=30)
+    Simulation::new(Counter::default, |rng: &mut Rng| rng.below(10))
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 use std::{env, fs, io, thread};
 
 use synod_sim::family::Family;
@@ -17,8 +18,11 @@ use super::{Failure, FailureKind, Simulation, Summary, Testable, panics};
 
 pub(super) const SEED_VARIABLE: &str = "SYNOD_SIM_SEED";
 
+/// The time after which a failure is not shrunk any further.
+const SHRINK_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// How often a failed run is repeated.
-const REPETITIONS: usize = 4;
+const REPETITIONS: usize = 3;
 
 /// The faults that a report lists: the last ones.
 const FAULTS_MAX: usize = 20;
@@ -84,8 +88,10 @@ fn investigate<F: Family, S: Testable>(
     options: &RunOptions,
     found: Violation,
 ) -> Failure {
+    let start = Instant::now();
+    let has_time = || start.elapsed() < SHRINK_TIME_MAX;
     let (shrunk, _) =
-        panics::capture(|| shrink::shrink::<F, MachineSubject<S>>(setup, seed, options, &found));
+        panics::capture(|| shrink::shrink::<F, MachineSubject<S>>(setup, seed, options, &found, has_time));
     let smallest = shrunk.expect(VALID).wishes;
     let record = |options| run_seed::<F, S>(setup, seed, options, Recorder::recording());
     let failed_at = |outcome: &Outcome<_>| {

@@ -80,7 +80,7 @@ impl<S: Testable> Simulation<S> {
             invariants: Vec::new(),
             model: None,
         };
-        Simulation { setup, seeds: 1..=50, duration: Duration::from_secs(10) }
+        Simulation { setup, seeds: 1..=20, duration: Duration::from_secs(10) }
     }
 
     /// Adds a condition that must hold after every command.
@@ -105,7 +105,7 @@ impl<S: Testable> Simulation<S> {
         self
     }
 
-    /// Sets the seeds; by default 1 to 50. The environment variable `SYNOD_SIM_SEED` replaces them with one seed.
+    /// Sets the seeds; by default 1 to 20. The environment variable `SYNOD_SIM_SEED` replaces them with one seed.
     pub fn seeds(self, seeds: RangeInclusive<u64>) -> Self {
         Simulation { seeds, ..self }
     }

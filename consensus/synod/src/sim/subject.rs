@@ -31,6 +31,9 @@ use crate::replicated::{Applied, Replicated, Snapshot, State};
 /// The share of reads in each of the simulator's request mixes.
 const READ_SHARES: [f64; WORKLOADS] = [0.3, 0.3, 0.7, 0.1, 0.1];
 
+/// The commands between two tests of `snapshot` and `restore`. Nodes restore one only after certain faults.
+const SNAPSHOT_TEST_INTERVAL: u64 = 4;
+
 type Generator<S> = Box<dyn FnMut(&mut Rng) -> <S as StateMachine>::Command>;
 type Model<S> = Box<dyn FnMut(<S as StateMachine>::Command) -> <S as StateMachine>::Reply>;
 
@@ -149,7 +152,19 @@ impl<S: Testable> Reference<S> {
                     format!("the invariant at {location} is false after {}:\n  {node:?}: {state}", command());
                 self.fail(FailureKind::Invariant, message);
             }
+            if count.is_multiple_of(SNAPSHOT_TEST_INTERVAL) {
+                self.test_snapshot(count, state);
+            }
             self.steps.push(Step { node, chain, state: state.clone(), reply });
+        }
+    }
+
+    /// Restores a snapshot of a state into a new machine.
+    fn test_snapshot(&mut self, count: u64, state: &S) {
+        let mut copy = (self.machine)();
+        match copy.restore(&state.snapshot()) {
+            Ok(()) => self.restored(count, state, &copy),
+            Err(error) => self.restore_failed(&error),
         }
     }
 
@@ -197,16 +212,8 @@ impl<S: Testable> Machine for CheckedMachine<S> {
         Response { position: self.count + 1, reply }
     }
 
-    /// Tests every snapshot at once, because most are never restored.
     fn freeze(&self) -> Snapshot {
-        let snapshot = self.inner.freeze();
-        let (state, mut reference) = (self.inner.0.lock(), self.reference.borrow_mut());
-        let mut copy = (reference.machine)();
-        match copy.restore(&state.machine.snapshot()) {
-            Ok(()) => reference.restored(self.count, &state.machine, &copy),
-            Err(error) => reference.restore_failed(&error),
-        }
-        snapshot
+        self.inner.freeze()
     }
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
