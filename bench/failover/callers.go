@@ -17,7 +17,9 @@ const (
 type waits struct {
 	// From the first attempt of a request until its success.
 	LongestMillis float64 `json:"longest_wait_ms"`
-	Requests      int     `json:"requests"`
+	// When that wait began, to find it in the logs.
+	LongestAt time.Time `json:"longest_wait_at"`
+	Requests  int       `json:"requests"`
 	// Requests with at least one error.
 	Failed int `json:"failed_requests"`
 	// The first error of each failed request, counted by message.
@@ -74,7 +76,9 @@ func (c *callers) call(ctx context.Context, caller int, request func(context.Con
 	defer c.mutex.Unlock()
 	c.served[caller] = served
 	c.waits.Requests++
-	c.waits.LongestMillis = max(c.waits.LongestMillis, wait)
+	if wait > c.waits.LongestMillis {
+		c.waits.LongestMillis, c.waits.LongestAt = wait, start
+	}
 	if firstError != nil {
 		c.waits.Failed++
 		c.waits.Errors[firstError.Error()]++

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,6 +31,7 @@ type stress struct {
 	duration      time.Duration
 	delay, jitter time.Duration
 	saturate      bool
+	generator     string
 	busyProcesses int
 }
 
@@ -51,8 +53,11 @@ type loadResult struct {
 	Errors    map[string]int `json:"errors"`
 }
 
+const generatorUsage = "the synod `program` that generates the load, if --synod was built without the feature lab"
+
 func loadCommand(flags *flag.FlagSet) measurement {
 	s := stress{name: "load", title: "Saturating load", saturate: true}
+	flags.StringVar(&s.generator, "generator", "", generatorUsage)
 	flags.DurationVar(&s.duration, "duration", 30*time.Minute, "duration for each store")
 	return func(ctx context.Context, o *options) (*report, error) { return s.measure(ctx, o) }
 }
@@ -74,6 +79,7 @@ func delayCommand(flags *flag.FlagSet) measurement {
 func busyCommand(flags *flag.FlagSet) measurement {
 	s := stress{name: "busy", saturate: true, busyProcesses: 2 * runtime.NumCPU()}
 	s.title = fmt.Sprintf("Saturating load beside %d busy processes", s.busyProcesses)
+	flags.StringVar(&s.generator, "generator", "", generatorUsage)
 	flags.DurationVar(&s.duration, "duration", 5*time.Minute, "duration for each store")
 	return func(ctx context.Context, o *options) (*report, error) { return s.measure(ctx, o) }
 }
@@ -86,7 +92,7 @@ func (s stress) measure(ctx context.Context, o *options) (*report, error) {
 	var results []stressResult
 	for _, store := range o.stores() {
 		progress("%s, %s: running for %s", store.name, s.name, seconds(s.duration))
-		one, err := s.run(ctx, store, o.synod)
+		one, err := s.run(ctx, store, cmp.Or(s.generator, o.synod))
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", store.name, err)
 		}

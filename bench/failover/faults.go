@@ -25,7 +25,7 @@ var faults = []fault{
 	// Synod counts a silence shorter than the election timeout as a false suspicion, and is slower in later trials.
 	{"pause", "is paused", 1500 * time.Millisecond, pause},
 	// Synod's leader keeps committing on its followers' disks, and steps down after 2 s. That must be measured too.
-	{"disk", "has a hanging disk", 3 * time.Second, hangDisk},
+	{"disk", "has a hanging disk", 2500 * time.Millisecond, hangDisk},
 }
 
 func kill(_ context.Context, c *cluster, m *member) (func() error, error) {

@@ -16,7 +16,7 @@ import (
 type report struct {
 	Setup      string   `json:"setup"`
 	Results    any      `json:"results"`
-	Violations []string `json:"violations"`
+	Violations []string `json:"violations,omitempty"`
 
 	header      []string
 	textColumns int // The columns after these are aligned right.

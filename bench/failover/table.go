@@ -15,6 +15,9 @@ import (
 	"time"
 )
 
+// trialWarmUp covers the ten heartbeats after which Synod's failure timeout adapts.
+const trialWarmUp = 1200 * time.Millisecond
+
 // A series is the trials of one fault in one store.
 type series struct {
 	Store        string  `json:"store"`
@@ -43,8 +46,8 @@ func tableCommand(flags *flag.FlagSet) measurement {
 	var t tableSettings
 	flags.IntVar(&t.trials, "trials", 50, "trials of each fault in each store")
 	flags.DurationVar(&t.lasts, "lasts", 4*time.Second, "a fault ends after this long, even if clients still wait")
-	flags.IntVar(&t.synodClusters, "clusters", 2, "clusters of Synod that run trials side by side")
-	flags.IntVar(&t.etcdClusters, "etcd-clusters", 4, "clusters of etcd that run trials side by side")
+	flags.IntVar(&t.synodClusters, "clusters", 1, "clusters of Synod that run trials side by side; more distort waits of milliseconds")
+	flags.IntVar(&t.etcdClusters, "etcd-clusters", 5, "clusters of etcd that run trials side by side; its waits are timeouts")
 	names := flags.String("faults", "kill,pause,disk", "the faults, separated by commas")
 	chartFile := flags.String("chart", "", "write an SVG chart to this `file`")
 	return func(ctx context.Context, o *options) (*report, error) {
@@ -138,7 +141,7 @@ func (t tableSettings) runTrial(ctx context.Context, c *cluster, f fault) (resul
 	}
 	defer w.close()
 	// The random part spreads the faults over the heartbeat interval.
-	sleep(ctx, warmUp+rand.N(100*time.Millisecond))
+	sleep(ctx, trialWarmUp+rand.N(100*time.Millisecond))
 	current, _, err := c.leader(ctx)
 	if err != nil {
 		return result, err
@@ -192,7 +195,7 @@ func (t tableSettings) report(all []series, o *options) *report {
 	}
 	r.notes = []string{
 		fmt.Sprintf("The longest wait of any request in a trial; %d trials a row. A fault ends when all clients are served again, or after %s.", t.trials, seconds(t.lasts)),
-		fmt.Sprintf("Clusters running side by side: %s.", sideBySide),
+		fmt.Sprintf("Clusters running at a time: %s.", sideBySide),
 		r.verdict(),
 	}
 	return r
