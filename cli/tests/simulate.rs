@@ -43,6 +43,21 @@ fn shards_merge_to_the_whole() {
     }
 }
 
+/// The default output is a few lines; `--details` adds every count, also to merged shards.
+#[test]
+fn the_summary_is_short_unless_details_are_requested() {
+    let seeds = ["--seeds", "3", "--seconds", "5"];
+    let summary = text(&simulate(&seeds).stdout);
+    assert!(summary.lines().count() <= 6 && summary.contains("3 run, 0 failed"), "{summary}");
+    let details = text(&simulate(&[&seeds[..], &["--details"]].concat()).stdout);
+    assert!(details.lines().count() > 25 && details.contains("crash points hit"), "{details}");
+
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let file = write(directory.path(), "all.json", &simulate(&[&seeds[..], &["--json"]].concat()).stdout);
+    assert_eq!(text(&simulate(&["merge", &file]).stdout), summary);
+    assert_eq!(text(&simulate(&["merge", "--details", &file]).stdout), details);
+}
+
 /// Errors name the allowed values, and line and column of a file.
 #[test]
 fn mistakes_are_named() {

@@ -172,7 +172,7 @@ fn flipped_bits_are_noticed() {
 
 /// All 524,288 single-bit flips of a 64 KiB log.
 #[test]
-#[ignore = "takes minutes: cargo test --release -p synod-sim --test raft -- --ignored every_flipped_bit"]
+#[ignore = "takes minutes: cargo test --release -p synod-simulate --test raft -- --ignored every_flipped_bit"]
 fn every_flipped_bit_is_noticed() {
     let (refused, harmless) = flip_bits(1);
     println!("{refused} flips refused by name, {harmless} harmless");
@@ -217,7 +217,7 @@ fn a_flipped_bit_costs_a_cluster_nothing() {
 
 /// Five hundred and twenty flipped bits in running clusters.
 #[test]
-#[ignore = "takes a minute: cargo test --release -p synod-sim --test raft -- --ignored many_flipped_bits"]
+#[ignore = "takes a minute: cargo test --release -p synod-simulate --test raft -- --ignored many_flipped_bits"]
 fn many_flipped_bits_cost_a_cluster_nothing() {
     let (stopped, back) = flip_in_clusters(&bits_of_the_log(1009));
     println!(
@@ -229,7 +229,7 @@ fn many_flipped_bits_cost_a_cluster_nothing() {
 /// read, and for each distinct result (the same records, or the same error except for its numbers) the first
 /// and the last flip are tried in a cluster.
 #[test]
-#[ignore = "takes minutes: cargo test --release -p synod-sim --test raft -- --ignored every_bit_costs"]
+#[ignore = "takes minutes: cargo test --release -p synod-simulate --test raft -- --ignored every_bit_costs"]
 fn every_bit_costs_a_cluster_nothing() {
     let disk = cluster_with_a_log().disk(NodeId(1)).copy(1);
     let bits = bits_of_the_log(1);

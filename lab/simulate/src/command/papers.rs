@@ -86,7 +86,10 @@ fn plan_of(
     let set = set.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
     let wishes =
         RunOptions { nodes: Some(nodes), faults: FaultSet::NONE, options: set, ..RunOptions::default() };
-    Ok(store::draw::<RaftFamily>(seed, &wishes)?)
+    let mut plan = store::draw::<RaftFamily>(seed, &wishes)?;
+    // The papers measure Raft's own timeouts, without a failure detector or a preferred leader.
+    (plan.detection, plan.preferred) = (synod_sim::swarm::Detection::Off, Vec::new());
+    Ok(plan)
 }
 
 fn measure(jitter: u64, on_its_way: u64, trials: u64) -> anyhow::Result<Curve> {
