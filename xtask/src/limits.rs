@@ -24,10 +24,11 @@ const GROUPS: [&str; 3] = ["consensus", "store", "lab"];
 /// Tools, and their files with limits that a user of a command meets. Of other crates in `lab/` no file is read, and of
 /// all remaining crates every file.
 const TOOLS: &[(&str, &[&str])] = &[
-    ("consensus/sim", &["src/generals/rules.rs"]),
+    ("consensus/sim", &[]),
     ("lab/check", &["src/formats"]),
     ("lab/harness", &["src"]),
     ("lab/load", &["src/plan.rs", "src/watch.rs"]),
+    ("lab/simulate", &["src/generals/rules.rs"]),
     ("store/api", &[]),
 ];
 
@@ -40,7 +41,18 @@ const TABLES: &[(&str, &[&str])] = &[
     ("Requests", &[]),
     (
         "Connections and streams",
-        &["http", "grpc", "stream", "metrics", "metadata", "DRAIN", "ConnectionLimits", "BACKLOG"],
+        &[
+            "http",
+            "grpc",
+            "stream",
+            "metrics",
+            "metadata",
+            "DRAIN",
+            "ConnectionLimits",
+            "BACKLOG",
+            "descriptors",
+            "tls_port",
+        ],
     ),
     ("Watches", &["watch"]),
     ("Leases", &["LEASE", "lease", "lessor", "leading"]),
@@ -48,7 +60,10 @@ const TABLES: &[(&str, &[&str])] = &[
         "Members and peers",
         &[
             "transport",
-            "consensus/net/",
+            "net/src/http",
+            "detector",
+            "placement",
+            "discovery",
             "cluster",
             "joining",
             "changing",
@@ -65,8 +80,9 @@ const TABLES: &[(&str, &[&str])] = &[
     ("Replication protocols", &["protocols/", "src/protocol/"]),
     ("The PBFT proxy", &["proxy", "witness", "testify", "once.rs"]),
     ("Files of etcd", &["etcd-files/"]),
+    ("The library", &["synod/src/sessions", "synod/src/start", "synod/src/sim/"]),
     ("Checker", &["check/"]),
-    ("Other commands", &["server/src/demo", "ctl/", "store/client/", "load/", "sim/"]),
+    ("Other commands", &["server/src/demo", "ctl/", "store/client/", "harness/", "load/", "simulate/"]),
     ("Inside a member", INSIDE),
 ];
 
