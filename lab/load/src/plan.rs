@@ -230,8 +230,8 @@ mod tests {
         assert!(wrong(|plan| plan.endpoints.clear()).contains("endpoint"));
         assert!(wrong(|plan| plan.streams = 0).contains("expected 1 to 100000"));
         assert!(wrong(|plan| plan.connections = usize::MAX).contains("expected 1 to 50000"));
-        assert!(wrong(|plan| plan.end.requests = 0).contains("without requests"));
-        assert!(wrong(|plan| plan.end.after = Duration::ZERO).contains("without time"));
+        assert!(wrong(|plan| plan.end.requests = 0).contains("greater than 0"));
+        assert!(wrong(|plan| plan.end.after = Duration::ZERO).contains("greater than 0"));
         assert!(wrong(|plan| plan.value_bytes_min = Some(257)).contains("257..=256"));
         assert!(wrong(|plan| plan.kind = Kind::Range { limit: 0 }).contains("expected 1 to"));
         assert!(wrong(|plan| plan.choice = Choice::Hot(0)).contains("expected 1 to 10000"));
