@@ -291,7 +291,7 @@ impl<S: StateMachine> Running<S> {
 impl Ended {
     async fn wait(mut self) -> Result<(), String> {
         let ended = self.0.wait_for(Option::is_some).await.ok().and_then(|ended| ended.clone());
-        ended.unwrap_or_else(|| Err("its thread is gone".to_owned()))
+        ended.unwrap_or_else(|| Err("its thread has exited".to_owned()))
     }
 }
 
