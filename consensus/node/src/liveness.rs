@@ -360,7 +360,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     fn campaign_if_due(&mut self, now: Time) -> Option<Time> {
         let (me, heartbeat) = (self.id(), self.settings.heartbeat);
         let (leader, term) = self.liveness.leader?;
-        self.liveness.peers.get(&leader).filter(|peer| peer.leads_without_leases(term))?;
+        let lost = self.liveness.peers.get(&leader).filter(|peer| peer.leads_without_leases(term))?;
+        // A leader that has stepped down may have asked a successor, which must not get a rival.
+        let head_start = if lost.is_unreachable() { Duration::ZERO } else { heartbeat };
         let is_leaderless = |beat: &&Beat| beat.term == term && beat.leader.is_none();
         let agreeing = |id| self.beat_of(now, id).filter(is_leaderless).filter(|_| id != leader);
         if !self.liveness.suspects_leader || !self.is_quorum(|id| agreeing(id).is_some()) {
@@ -378,7 +380,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let wait: Duration = self.roster.latest().voters.iter().copied().map(wait_for).sum();
         let since = *self.liveness.agreed_since.get_or_insert(now);
         let again = self.liveness.campaigned_at.filter(|at| *at >= since).map(|at| at + heartbeat);
-        let due = again.unwrap_or(since + wait);
+        let due = again.unwrap_or(since + head_start + wait);
         if due > now {
             return Some(due);
         }

@@ -26,6 +26,11 @@ impl Suspicions {
         self.unreachable.contains(&peer)
     }
 
+    /// Whether this peer is not expected to vote: a leader that has stepped down may have a stuck disk.
+    pub(crate) fn rules_out(&self, peer: NodeId) -> bool {
+        self.is_unreachable(peer) || self.leader.is_some_and(|(leader, _)| leader == peer)
+    }
+
     /// Whether the last leader that this replica followed is lost.
     pub(crate) fn has_lost_leader(&self) -> bool {
         self.leader.is_some()

@@ -154,7 +154,7 @@ impl Raft {
 
     /// Whether an election that a hint has started cannot be won with the reachable voters. It is then repeated soon.
     fn is_split_after_hint(&self, tally: &Tally) -> bool {
-        let vote = |node| tally.get(&node).copied().or(self.suspicions.is_unreachable(node).then_some(false));
+        let vote = |node| tally.get(&node).copied().or(self.suspicions.rules_out(node).then_some(false));
         self.suspicions.has_lost_leader() && quorum::joint_vote(self.members(), vote) == Outcome::Lost
     }
 

@@ -288,7 +288,7 @@ impl CommandLine<'_> {
             }
             self.spend(cluster)?;
         }
-        Err(self.wrong(0, "the cluster does not settle: it goes on talking for ever"))
+        Err(self.wrong(0, "the cluster does not settle: messages never stop"))
     }
 
     fn run_for<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {

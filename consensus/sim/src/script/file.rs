@@ -100,7 +100,7 @@ pub fn check_file<P: Protocol>(path: &Path, order: Order, options: OptionParser<
     let differs = text.lines().zip(really.lines()).position(|(said, happened)| said != happened);
     let line = differs.unwrap_or_else(|| text.lines().count().min(really.lines().count()));
     panic!(
-        "{}:{}: something else happened\n  file says: {}\n  happened:  {}\nSYNOD_UPDATE=1 writes the file anew; read the difference before you commit it",
+        "{}:{}: something else happened\n  file says: {}\n  happened:  {}\nSYNOD_UPDATE=1 rewrites the file; read the difference before you commit it",
         path.display(),
         line + 1,
         text.lines().nth(line).unwrap_or("(end)"),

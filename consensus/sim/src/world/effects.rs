@@ -82,7 +82,7 @@ impl<F: Family, S: Subject> World<F, S> {
         {
             self.broken((
                 "fencing",
-                format!("{id:?} goes on deciding in term {term}, although another leads in term {newest}"),
+                format!("{id:?} keeps deciding in term {term}, although another leads in term {newest}"),
             ));
         }
         let mut trail = std::mem::take(&mut self.trail);

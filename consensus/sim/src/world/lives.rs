@@ -87,7 +87,8 @@ impl<F: Family, S: Subject> World<F, S> {
         };
         if found.fresh && node.has_run {
             // The server does the same if its folder is empty although the cluster knows the member.
-            return self.stop(id, "the disk is empty, but this member has run before: it must be added anew");
+            return self
+                .stop(id, "the disk is empty, but this member has run before: it must be added again");
         }
         if node.disk.died_at().is_some() {
             return self.disk_failed_with(id, "the power is off");
@@ -141,7 +142,7 @@ impl<F: Family, S: Subject> World<F, S> {
         let replica = member.replica();
         let forgot = node.promised.iter().find_map(|promised| F::forgot(promised, replica.protocol()));
         if let Some(what) = forgot.filter(|_| !node.harmed) {
-            return self.broken(("durability", format!("{id:?} has forgotten what it told others: {what}")));
+            return self.broken(("durability", format!("{id:?} has forgotten a promise: {what}")));
         }
         let (role, term) = F::standing(replica.protocol());
         node.left = None;
@@ -238,7 +239,7 @@ impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn stop(&mut self, id: NodeId, error: &str) {
         let harmed = self.node(id).harmed;
         self.counts.stopped += 1;
-        self.recorder.note(self.now, Some(id), || What::Fault(format!("stops for good: {error}")));
+        self.recorder.note(self.now, Some(id), || What::Fault(format!("stops permanently: {error}")));
         self.crash(id, Some(Loss::Nothing), Duration::ZERO);
         self.node(id).health = Health::Dead(error.to_owned());
         if !harmed {

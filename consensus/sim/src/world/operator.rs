@@ -128,7 +128,7 @@ impl<F: Family, S: Subject> World<F, S> {
             let newcomer = self.candidate();
             let changes = vec![Change::Remove(lost), Change::AddVoter(newcomer)];
             self.recorder.note(now, Some(leader), || {
-                What::Note(format!("the steward replaces {lost:?} by {newcomer:?}"))
+                What::Note(format!("the operator replaces {lost:?} by {newcomer:?}"))
             });
             operator.replaced += 1;
             self.with(leader, |member, now| member.reconfigure_unchecked(now, changes));

@@ -173,7 +173,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 node.promised.pop_front();
             }
             if let Some(what) = forgot.filter(|_| !node.harmed) {
-                self.broken(("promises are kept", format!("{from:?} told others something else: {what}")));
+                self.broken(("promises are kept", format!("{from:?} has broken a promise: {what}")));
             }
         }
         self.post(from, to, packet);

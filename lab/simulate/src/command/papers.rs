@@ -272,7 +272,7 @@ fn connectivity() -> anyhow::Result<String> {
                 elections += terms;
             }
             let shown = if longest >= WATCHED * 9 / 10 {
-                "for ever".to_owned()
+                "forever".to_owned()
             } else {
                 format!("{:.1} s", longest.as_secs_f64())
             };
