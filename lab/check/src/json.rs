@@ -178,7 +178,7 @@ pub fn line(history: &History, report: &Report) -> String {
     serde_json::to_string(&object(history, report)).unwrap_or_default()
 }
 
-/// The assessment as one line of JSON: the fields of [`line`], followed by its own.
+/// The assessment as one line of JSON: the fields of [`line()`], followed by its own.
 pub fn assessment_line(assessment: &Assessment<'_>) -> String {
     let Assessment { recording, report, isolation, guarantees } = assessment;
     let history = &recording.history;

@@ -1,6 +1,6 @@
 //! `synod test`: runs real processes under faults, and checks what their clients saw.
 //!
-//! A [`Subject`](campaign::Subject) is something that can be tested. It executes one [`Trial`](campaign::Trial) and
+//! A [`Subject`] is something that can be tested. It executes one [`Trial`](campaign::Trial) and
 //! returns an [`Outcome`](outcome::Outcome). Everything around that is shared:
 //!
 //! | module | contents |

@@ -1,7 +1,7 @@
 //! The commands that talk to a cluster of Synod or any other server with the etcd v3 API.
 //!
 //! A single write is never retried: without a response it is reported as possibly executed. Long-running commands
-//! use [`session::Session`], which does retry.
+//! use `session::Session`, which does retry.
 
 mod change;
 mod change_over;

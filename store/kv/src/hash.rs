@@ -7,7 +7,7 @@
 //! that compaction kept, and so does this. Compacted versions that are still in memory make no difference.
 //!
 //! A hash changes when the history below its revision is compacted. As in etcd, the hash of the compacted revision itself
-//! is therefore kept as it was before: [`CompactionHashes`].
+//! is therefore kept as it was before: `CompactionHashes`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

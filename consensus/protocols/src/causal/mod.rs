@@ -7,7 +7,7 @@
 //!
 //! That alone is causal memory (Ahamad et al. 1995), and not enough for a store: two replicas that saw two
 //! concurrent puts in different orders would differ until the next put. So every cast also carries a hybrid
-//! logical clock ([`clock`]), by which the state machine lets the last writer win (COPS calls this causal+;
+//! logical clock (`clock`), by which the state machine lets the last writer win (COPS calls this causal+;
 //! Lloyd et al. 2011). In the terms of Bouajjani et al. (POPL'17) the store gives causal convergence, CCv, and
 //! with it CC.
 //!

@@ -179,7 +179,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     /// The snapshot could not be written, for example because the disk is full. The log keeps growing, and the
-    /// write is retried after [`SAVE_AGAIN_AFTER`]. The retry must not wait until a snapshot is due again: the
+    /// write is retried after `SAVE_AGAIN_AFTER`. The retry must not wait until a snapshot is due again: the
     /// protocol's memory may be full, and it refuses proposals until there is a snapshot.
     pub fn save_failed(&mut self) {
         self.snapshots.writing = None;

@@ -6,11 +6,11 @@
 //! sectors, folder entries without their files or files without their names ([`Loss`]). When only the process
 //! is killed ([`SimDisk::process_ended`]) nothing is lost, because the page cache survives.
 //!
-//! Every call passes a *gate* ([`gate`]), which counts it by crash point, and can cut the power there, fail
+//! Every call passes a *gate* (`gate`), which counts it by crash point, and can cut the power there, fail
 //! once or for ever, or tear the write. So every write, sync, rename and removal is a crash point, and coverage
 //! is counted.
 //!
-//! [`damage`] corrupts durable data (bit rot, misdirected and lost writes, a wiped disk). Left out: transient
+//! `damage` corrupts durable data (bit rot, misdirected and lost writes, a wiped disk). Left out: transient
 //! read errors; permissions; anything but one flat folder.
 
 mod content;

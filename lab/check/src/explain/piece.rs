@@ -6,7 +6,7 @@
 //! removed; a write can be removed if no remaining operation can have read it, because a linearization of the
 //! whole, without it, is one of the rest; and a failed comparison depends on all writes of its key. A read
 //! cannot have seen a write that was certainly overwritten before the read was called. For other models see
-//! [`units`](super::units).
+//! `units`.
 
 use hashbrown::{HashMap, HashSet};
 

@@ -30,7 +30,7 @@ impl FrozenStore {
 }
 
 impl Store {
-    /// As [`founding()`], for a store that is in memory.
+    /// As `founding()`, for a store that is in memory.
     ///
     /// # Errors
     /// If the store has no total order; if the revision would be too high.

@@ -1,7 +1,7 @@
 //! The watch hub: watchers, their progress and their queued events.
 //!
 //! A watcher is *synced* once everything up to the current revision has been queued for it; then each write is
-//! queued as it is applied. Otherwise it *lags*, and [`Hub::catch_up`] sends it the history, some revisions at
+//! queued as it is applied. Otherwise it *lags*, and `Hub::catch_up` sends it the history, some revisions at
 //! a time. A watcher on a stream with a full queue starts to lag, and is parked until there is room: it uses at
 //! most its queue (bounded by [`WATCH_QUEUE_BYTES_MAX`], and all queues together by [`WATCH_TOTAL_BYTES_MAX`]),
 //! and delays no other watcher.
@@ -374,7 +374,7 @@ impl Hub {
         ready
     }
 
-    /// Whether [`Hub::catch_up`] has anything to do.
+    /// Whether `Hub::catch_up` has anything to do.
     #[must_use]
     pub fn is_lagging(&self) -> bool {
         !self.lagging.is_empty()
