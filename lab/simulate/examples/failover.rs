@@ -121,6 +121,8 @@ fn trial(seed: u64, row: &Row) -> Result<Trial, String> {
     let mut plan = store::draw::<BackupFamily>(seed, &wishes).map_err(|error| error.to_string())?;
     plan.rates = synod_sim::network::Rates::calm(Duration::from_millis(1), Duration::from_micros(100));
     plan.disk = (Duration::from_micros(100), Duration::from_micros(400));
+    // This measures the protocol with its own timeouts.
+    (plan.detection, plan.preferred) = (synod_sim::swarm::Detection::Off, Vec::new());
     (plan.clients, plan.watchers, plan.applies_max, plan.snapshot_every) = (0, 0, 8192, 1_000_000);
     let mut rng = Rng::new(seed ^ 0xfa11);
     let mut world = World::<BackupFamily>::new(seed, plan, Recorder::default());
