@@ -435,7 +435,5 @@ fn bench_on_one_member() {
     assert!(
         shell.fails(&["bench", "compare", "--synod", "synod", "--turns", "0"]).contains("--turns 1 to 1000")
     );
-    assert!(
-        shell.fails(&["bench", "compare", "--etcd", "/bin/true"]).contains("is not etcd")
-    );
+    assert!(shell.fails(&["bench", "compare", "--etcd", "/bin/true"]).contains("is not etcd"));
 }

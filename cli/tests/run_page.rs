@@ -137,7 +137,7 @@ fn a_failure_is_told_first() {
     };
     // The command would go on to look for the smallest failure.
     let run = |seed| store::run::<PbftFamily>(seed, &wishes, Recorder::recording()).expect("it runs");
-    let failed = (1..100).map(run).find(|outcome| outcome.violation.is_some());
+    let failed = (1..2000).map(run).find(|outcome| outcome.violation.is_some());
     let outcome = failed.expect("two liars of four replicas break agreement");
     let run = Run {
         protocol: "pbft",

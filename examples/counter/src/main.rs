@@ -13,7 +13,8 @@ use std::process::ExitCode;
 use serde::{Deserialize, Serialize};
 use synod::{BoxError, Config, Node, StateMachine};
 
-const USAGE: &str = "usage: counter ID DATA_DIR ADDRESS...  (ID is the position of this node's host:port, from 1)";
+const USAGE: &str =
+    "usage: counter ID DATA_DIR ADDRESS...  (ID is the position of this node's host:port, from 1)";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Counter {

@@ -23,7 +23,12 @@ impl Process {
 
     /// A read can be repeated until the cluster is up.
     fn get(&mut self) -> u64 {
-        let attempt = |_| self.ask("get").parse().map_err(|_| std::thread::sleep(std::time::Duration::from_millis(200))).ok();
+        let attempt = |_| {
+            self.ask("get")
+                .parse()
+                .map_err(|_| std::thread::sleep(std::time::Duration::from_millis(200)))
+                .ok()
+        };
         (0..50).find_map(attempt).expect("the cluster answers")
     }
 }

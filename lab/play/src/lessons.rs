@@ -75,7 +75,7 @@ mod tests {
         assert_eq!(listed.len(), lessons.len(), "a story is listed twice");
         let known: BTreeSet<&str> = GOLDEN.iter().chain(OWN).map(|(name, _)| *name).collect();
         assert_eq!(listed, known);
-        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../consensus/protocols/tests/golden");
+        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../consensus/protocols/tests/golden");
         let folders = std::fs::read_dir(golden).expect("the golden traces");
         let files =
             folders.flat_map(|folder| std::fs::read_dir(folder.expect("a folder").path()).expect("traces"));

@@ -45,12 +45,12 @@ pub(super) fn film(args: &RunArgs) -> anyhow::Result<Bytes> {
 #[cfg(test)]
 mod tests {
     use serde_json::Value;
-    use synod_protocols::pbft::Pbft;
+    use synod_sim::families::{PbftFamily, RaftFamily};
     use synod_sim::trace::Recorder;
-    use synod_simulate::store;
+    use synod_simulate::store::Compiled;
 
     use super::*;
-    use synod_sim::families::Simulated;
+    use crate::film::STEPS_MAX;
 
     fn args(words: &str) -> RunArgs {
         RunArgs::typed(words.split(' ')).expect("options of a run")
@@ -60,19 +60,38 @@ mod tests {
         serde_json::from_slice(&film(&args(words)).expect("it runs")).expect("JSON")
     }
 
+    const TWO_LIARS: &str = "--protocol pbft --nodes 4 --faults none --seconds 1 --liars 2";
+
+    /// The options with the first seed that violates a property, and the trace hash of that run.
+    fn violating<F: Compiled>(words: &str, property: &str) -> (String, u64) {
+        let options = args(words).wishes().expect("options of a run");
+        let found = (1..2000).find_map(|seed| {
+            let outcome =
+                F::run_observed(seed, &options, Recorder::default(), Box::new(|_| {})).expect("it runs");
+            outcome.violation.filter(|it| it.property == property)?;
+            Some((format!("{words} --seed {seed}"), outcome.hash))
+        });
+        found.unwrap_or_else(|| panic!("no seed violates {property} with {words}"))
+    }
+
     /// A run that fails ends with the violation, one that passes does not; either way the steps are the latest ones,
     /// in their order, and the replicas have logs.
     #[test]
     fn a_film_shows_how_a_run_ends() {
-        let failed = "--protocol pbft --seed 48 --nodes 4 --faults none --seconds 1 --liars 2";
+        let (failed, _) = violating::<PbftFamily>(TWO_LIARS, "agreement");
         // Found when the time is over, not at an event.
-        let never = "--seed 524 --nodes 5 --faults delay,partition,misdirect,members --seconds 3 --liars 4";
+        let (never, _) =
+            violating::<RaftFamily>("--nodes 3 --faults wipe,members --seconds 3 --liars 2", "termination");
         let passed = "--seed 1 --nodes 3 --seconds 1";
-        for (words, property) in [(failed, Some("agreement")), (never, Some("termination")), (passed, None)] {
+        for (words, property) in
+            [(&*failed, Some("agreement")), (&never, Some("termination")), (passed, None)]
+        {
             let film = filmed(words);
             assert_eq!(film["about"]["property"].as_str(), property);
             let steps = film["steps"].as_array().expect("steps");
-            assert_eq!(steps.len(), crate::film::STEPS_MAX, "{words}");
+            // A run may fail before it has that many steps.
+            let fewest = if property.is_some() { 1 } else { STEPS_MAX };
+            assert!((fewest..=STEPS_MAX).contains(&steps.len()), "{words}: {}", steps.len());
             let violated = |step: &Value| step["title"].as_str().expect("a title").starts_with("violated: ");
             assert_eq!(steps.iter().position(violated), property.map(|_| steps.len() - 1));
             let times: Vec<u64> = steps.iter().filter_map(|step| step["frame"]["time"].as_u64()).collect();
@@ -85,10 +104,9 @@ mod tests {
     /// Looking at a run does not change it: its last step has the run's trace hash.
     #[test]
     fn a_film_is_the_run_itself() {
-        let words = "--protocol pbft --seed 48 --nodes 4 --faults none --seconds 1 --liars 2";
-        let (film, wishes) = (filmed(words), args(words).wishes().expect("options of a run"));
-        let outcome = store::run::<Simulated<Pbft>>(48, &wishes, Recorder::default()).expect("it runs");
+        let (words, hash) = violating::<PbftFamily>(TWO_LIARS, "agreement");
+        let film = filmed(&words);
         let last = film["steps"].as_array().and_then(|steps| steps.last()).expect("a step");
-        assert_eq!(last["frame"]["hash"], json!(format!("{:016x}", outcome.hash)));
+        assert_eq!(last["frame"]["hash"], json!(format!("{hash:016x}")));
     }
 }

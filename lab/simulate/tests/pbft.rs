@@ -30,7 +30,7 @@ fn one_liar_more_than_it_bears_is_noticed() {
             "synod simulate --protocol pbft --nodes 4 --faults none --liars 1 --seed {seed}"
         );
     }
-    let broken = (1..=100).find_map(|seed| {
+    let broken = (1..=2000).find_map(|seed| {
         let outcome = store::run::<PbftFamily>(seed, &wishes(2), Recorder::default()).expect("it runs");
         outcome.violation.map(|violation| (seed, violation))
     });

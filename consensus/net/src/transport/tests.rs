@@ -11,6 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::*;
 use crate::Scheme;
 
+#[path = "liveness_tests.rs"]
 mod liveness;
 
 #[derive(Default)]

@@ -7,11 +7,13 @@
 //! Create an [`Engine`], open the log, and pass the [`Parts`] to [`Engine::start`] within a single-threaded Tokio
 //! runtime. A [`Service`] receives the outcomes of commands.
 
+mod applied;
 mod clock;
 mod disk;
 mod handle;
 mod host;
 mod inbox;
+mod queue;
 mod turn;
 
 use std::io;
@@ -27,7 +29,8 @@ pub use synod_node::{
 };
 use synod_wal::{Log, Recovery};
 
-pub use self::disk::{AppliedFile, DiskNumbers};
+pub use self::applied::AppliedFile;
+pub use self::disk::DiskNumbers;
 pub use self::handle::{Counters, Engine, Signals};
 
 /// Bytes of a replicated write; a larger one would exceed a peer message, and is refused.

@@ -99,10 +99,7 @@ pub(crate) fn cyclic_causality(reads_from: &ReadsFrom, placed: &[Op]) -> BadPatt
         let why = if reads_from.source_write(after) == Some(before) { Why::ReadsFrom } else { Why::Session };
         Step { before, after, why }
     });
-    BadPattern::of(
-        "CyclicCO: the reads and the writes that follow them form a cycle",
-        steps.collect(),
-    )
+    BadPattern::of("CyclicCO: the reads and the writes that follow them form a cycle", steps.collect())
 }
 
 fn write_co_read(analysis: &Analysis, clocks: &Clocks, found: Overwritten) -> BadPattern {

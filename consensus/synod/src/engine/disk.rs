@@ -8,9 +8,6 @@
 //! A failed write or sync is final (see [`synod_wal::LogError::is_fatal`]): the thread reports it and ends, and nothing
 //! is acknowledged any more. A snapshot without enough disk space is reported, and retried when the next one is due.
 
-mod applied;
-mod queue;
-
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,9 +21,9 @@ use synod_node::DiskEvent;
 use synod_replica::{Piece, TransferId};
 use synod_wal::{Incoming, Log, LogError, Snapshots, Superseded};
 
-pub use self::applied::AppliedFile;
-use self::queue::{Queue, Woken};
+use super::applied::AppliedFile;
 use super::inbox::{Event, Inbox};
+use super::queue::{Queue, Woken};
 
 /// Bytes of records that are collected for one sync.
 const UNSYNCED_BYTES_MAX: usize = 64 << 20;
@@ -473,4 +470,5 @@ impl<F: Frozen, W> Saver<F, W> {
 }
 
 #[cfg(test)]
+#[path = "disk_tests.rs"]
 mod tests;
