@@ -156,7 +156,7 @@ fn a_failed_run_opens_before_its_violation() {
     if !installed_or_skip("chromium", "--version") {
         return;
     }
-    // About one seed in a hundred fails.
+    // Fewer than one seed in a hundred fails.
     let run = "--protocol pbft --nodes 4 --liars 2 --seeds 1000 --faults none --seconds 1";
     let output = Command::new(SYNOD).arg("simulate").args(run.split(' ')).output().expect("synod runs");
     let said = String::from_utf8_lossy(&output.stderr);
