@@ -212,7 +212,7 @@ fn invalid_flags() {
         ("load --choice=hot:0", "expected 1 to 10000"),
         ("load mixed --reads=101", "expected 0 to 100"),
         ("load range --limit=0", "expected 1 to 1000000"),
-        ("load --pids=4294967295", "--pids: process 4294967295"),
+        ("load --pids=4294967295", "--pids: cannot read /proc/4294967295"),
         ("load --html=/nowhere/page.html", "cannot write /nowhere/page.html"),
         ("watch --watchers=0", "expected 1 to 1000000"),
         ("watch --connections=0", "expected 1 to 50000"),

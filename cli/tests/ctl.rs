@@ -429,7 +429,7 @@ fn bench_on_one_member() {
     assert!(
         shell.fails(&["bench", "load", "put", "--keys", "1000000", "--key-bytes", "3"]).contains("7 bytes")
     );
-    assert!(shell.fails(&["bench", "load", "--choice", "worst"]).contains("allowed is uniform"));
+    assert!(shell.fails(&["bench", "load", "--choice", "worst"]).contains("expected uniform"));
     assert!(shell.fails(&["bench", "load", "--pids", "4294967295"]).contains("4294967295"));
     assert!(shell.fails(&["bench", "compare"]).contains("--etcd"));
     assert!(

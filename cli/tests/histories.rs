@@ -27,11 +27,11 @@ fn a_report_begins_with_what_is_wrong() {
         lines[0],
         r#"stale-read.edn: not linearizable: process 1 read "draft" after "final" had replaced it"#
     );
-    assert!(lines[1].contains("3 operations of 2 processes, 0 without an answer"), "{said}");
+    assert!(lines[1].contains("3 operations of 2 processes, 0 without a response"), "{said}");
     assert_eq!(lines[2], "  read as: a register; override with --model");
     let sets = text(&check(&[&example("sets-by-key.edn")]).stdout);
     assert!(
-        sets.contains("1 without an answer") && sets.contains("read as: a set, one for each key"),
+        sets.contains("1 without a response") && sets.contains("read as: a set, one for each key"),
         "{sets}"
     );
 }

@@ -92,7 +92,10 @@ fn a_run_is_told_and_drawn() {
     let lines = browser.eval("document.querySelectorAll('#story li').length").as_u64().expect("a number");
     assert!((5..=10).contains(&lines), "{lines} lines");
     let story = text(&mut browser, "#story");
-    assert!(["led", "without a leader", "fault"].iter().all(|word| story.contains(word)), "{story}");
+    assert!(
+        ["The leader changed", "without a leader", "fault"].iter().all(|word| story.contains(word)),
+        "{story}"
+    );
 
     for jump in ["election", "fault", "election"] {
         browser.click(&format!("[data-to={jump}] [data-by='1']"), "");

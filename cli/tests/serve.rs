@@ -262,7 +262,7 @@ fn wrong_flags_get_one_clear_sentence() {
         (listens_nowhere, "from 1 to 65535"),
         ("--listen-peer-urls=http://127.0.0.1:65536", "from 1 to 65535"),
         ("--listen-peer-urls=http://[::1:2380", "']' is missing"),
-        ("--listen-peer-urls=http://localhost:2379", "taken by --listen-client-urls"),
+        ("--listen-peer-urls=http://localhost:2379", "already used by --listen-client-urls"),
         ("--heartbeat-interval=1000", "at least as 5 times"),
         ("--initial-cluster=a=http://localhost:2380", "couldn't find local name"),
         (&format!("{ports} --initial-cluster-state=existing"), "lists no other member"),

@@ -119,6 +119,9 @@ fn a_causal_state_is_not_saved() {
     cluster.members[0].kill();
     let (data, saved) = (cluster.members[0].data.display().to_string(), cluster.folder.path().join("last"));
     let (well, output) = synod(&["recover", &data, "--save", saved.to_str().expect("text")]);
-    assert!(!well && output.contains("no cluster can begin with the state of a causal member"), "{output}");
+    assert!(
+        !well && output.contains("a new cluster cannot be created from the state of a causal member"),
+        "{output}"
+    );
     assert!(!saved.exists() && synod(&["recover", &data]).1.contains("3 keys"));
 }

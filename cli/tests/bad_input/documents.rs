@@ -43,7 +43,7 @@ fn literals(source: &str) -> Vec<String> {
 #[test]
 fn every_sentence_for_clients_is_explained() {
     let document = document();
-    let sentences = literals(&source("src/status.rs"));
+    let sentences = literals(&source("front/src/status.rs"));
     let sentences: Vec<_> = sentences.iter().filter(|it| it.contains(' ') && !it.contains('{')).collect();
     assert!(sentences.len() > 30, "{sentences:?}");
     let missing: Vec<_> = sentences.into_iter().filter(|it| !document.contains(it.as_str())).collect();

@@ -1,20 +1,22 @@
 //! What can happen to a source while it is migrated. A relay between `migrate` and the source chooses the moment.
 
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use bytes::BytesMut;
 use serde_json::{Value, json};
+use synod_http2::{frame, hpack};
 
 use crate::common::{Client, Cluster, PATIENCE, SYNOD, base64, ended, number, until};
 
 /// The request that stops the source's writes: the last moment for changes.
 const ALARM: &str = "Maintenance/Alarm";
 
-/// Sees the bytes that `migrate` sends, and may change them. All connections wait while it runs.
+/// Sees the headers of each request from `migrate`, and may change them. All new requests wait while it runs.
 type Hook = Box<dyn FnMut(&mut [u8]) + Send>;
 
 fn find(bytes: &[u8], text: &str) -> Option<usize> {
@@ -33,27 +35,54 @@ fn before(method: &'static str, action: impl FnOnce() + Send + 'static) -> Hook 
 
 /// Forwards connections to a port; returns its own.
 fn relay(port: u16, hook: Hook) -> u16 {
-    fn pipe(mut from: TcpStream, mut to: TcpStream, mut see: impl FnMut(&mut [u8]) + Send + 'static) {
-        to.set_nodelay(true).expect("an option");
-        thread::spawn(move || {
-            let mut buffer = vec![0; 1 << 16];
-            while let Ok(length @ 1..) = from.read(&mut buffer) {
-                see(&mut buffer[..length]);
-                let _ = to.write_all(&buffer[..length]);
-            }
-            let _ = to.shutdown(Shutdown::Both);
-        });
-    }
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let (own, hook) = (listener.local_addr().expect("an address").port(), Arc::new(Mutex::new(hook)));
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let (server, hook) = (TcpStream::connect(("127.0.0.1", port)).expect("the source"), hook.clone());
-            pipe(server.try_clone().expect("a handle"), client.try_clone().expect("a handle"), |_| ());
-            pipe(client, server, move |bytes| hook.lock().expect("the hook has not panicked")(bytes));
+            for side in [&client, &server] {
+                side.set_nodelay(true).expect("an option");
+            }
+            let (mut from, mut to) =
+                (server.try_clone().expect("a handle"), client.try_clone().expect("a handle"));
+            thread::spawn(move || {
+                let _ = io::copy(&mut from, &mut to);
+                let _ = to.shutdown(Shutdown::Both);
+            });
+            thread::spawn(move || {
+                let _ = forward_requests(&client, &server, &hook);
+                let _ = server.shutdown(Shutdown::Both);
+            });
         }
     });
     own
+}
+
+/// Forwards frames. Headers go on without compression, so that the hook can read and change the method.
+fn forward_requests(mut from: &TcpStream, mut to: &TcpStream, hook: &Mutex<Hook>) -> io::Result<()> {
+    let mut preface = *frame::PREFACE;
+    from.read_exact(&mut preface)?;
+    to.write_all(&preface)?;
+    let mut decoder = hpack::Decoder::default();
+    loop {
+        let mut head = [0; frame::HEAD];
+        from.read_exact(&mut head)?;
+        let head = frame::Head::read(&head).expect("a whole head");
+        let mut payload = BytesMut::zeroed(head.length);
+        from.read_exact(&mut payload)?;
+        if head.kind == frame::kind::HEADERS {
+            let mut fields = Vec::new();
+            decoder.decode(&payload.split(), usize::MAX, &mut fields).expect("a whole header block");
+            for field in fields {
+                hpack::put_literal(&mut payload, &field.name, &field.value);
+            }
+            hook.lock().expect("the hook has not panicked")(&mut payload);
+        }
+        let mut out = BytesMut::new();
+        frame::put_head(&mut out, payload.len(), head.kind, head.flags, head.stream);
+        out.extend_from_slice(&payload);
+        to.write_all(&out)?;
+    }
 }
 
 fn source(flags: &[&str]) -> (Cluster, u16) {

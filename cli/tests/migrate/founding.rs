@@ -72,7 +72,7 @@ fn discovery_outlasts_its_service() {
 
     // Retrying would not help these.
     let late = Cluster::prepare(1, &["--initial-cluster=", &endpoints]);
-    for (token, why) in [("t", "has its 2 members already"), ("unknown", "the token is not known")] {
+    for (token, why) in [("t", "already has its 2 members"), ("unknown", "the token is not known")] {
         let (status, said) = late.members[0].run_to_the_end(&format!("--discovery-token={token}"));
         assert!(!status.success() && said.contains(why), "{said}");
     }

@@ -52,7 +52,7 @@ fn encodings_stay() {
     .concat();
     let expected = "\
 raft: messages b828bfb4a33ddfe4 of 12388, records 87ad315d6238d62e of 1945
-multipaxos: messages c294b221199e8b93 of 13062, records a978021eda569b23 of 3957
+multipaxos: messages 7c5ca99c8a70459c of 15348, records a978021eda569b23 of 3957
 paxos: messages 2fab2d0721ab844a of 7673, records c7f9fcc51794e0cb of 4169
 primary-backup: messages b4088009e7adcf27 of 12811, records b7b559b7697dd482 of 3825
 causal: messages 976f03233174bfb5 of 328, records 966b48f1c74d9ccc of 108

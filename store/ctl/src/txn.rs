@@ -248,7 +248,7 @@ mod tests {
         assert!(error_of("mod(\"k\") ~ \"1\"").contains("expected = != < >"));
         assert!(error_of("mod(\"k\") > \"x\"").contains("not a whole number"));
         assert!(error_of("size(\"k\") > \"1\"").contains("expected value"));
-        assert!(error_of("\n\nput k").starts_with("line 3: 'put k' wants a VALUE"));
+        assert!(error_of("\n\nput k").starts_with("line 3: 'put k' needs a VALUE"));
         assert!(error_of("\nget k --limit x").contains("invalid value 'x' for '--limit"));
         assert!(error_of("\nswap a b").contains("expected put KEY VALUE"));
         assert!(error_of("\n\nput k \"v").contains("quote"));

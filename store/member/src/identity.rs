@@ -198,7 +198,7 @@ mod tests {
         let moved = "--initial-advertise-peer-urls=http://localhost:9";
         for (flags, what) in [
             (&[TWO, "--initial-cluster-token=other"][..], "created with a different token"),
-            (&["--name=c", "--initial-cluster=c=http://localhost:2380"], "founded as default"),
+            (&["--name=c", "--initial-cluster=c=http://localhost:2380"], "created as default"),
             (&["--initial-cluster=default=http://localhost:2380"], "the cluster has"),
             (
                 &[moved, "--initial-cluster=default=http://localhost:9,b=http://localhost:2480"],
