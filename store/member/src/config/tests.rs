@@ -44,7 +44,7 @@ fn bad_values_are_named() {
         ("--listen-client-urls=http://a.example:2379 --advertise-client-urls=http://a:1", "not a name"),
         ("--listen-peer-urls=http://localhost:2379", "already used by --listen-client-urls"),
         ("--listen-peer-urls=http://0.0.0.0:2379", "already used by --listen-client-urls"),
-        ("--auto-compaction-retention=-1", "from 0"),
+        ("--auto-compaction-retention=-1", "non-negative"),
         ("--auto-compaction-retention=-1s", "negative"),
         ("--auto-compaction-mode=revision --auto-compaction-retention=-5", "from 0"),
         ("--auto-compaction-mode=sometimes", "periodic or revision"),
