@@ -12,6 +12,9 @@ const GROUPS: [&str; 4] = ["consensus", "store", "lab", "cli"];
 /// Crates that get time and I/O by argument, so that the simulator can run them. They depend only on one another.
 const DETERMINISTIC: [&str; 5] = ["synod-core", "synod-protocols", "synod-replica", "synod-node", "synod-kv"];
 
+/// Crates that reach files only through a `Disk`, which the simulator replaces.
+const ON_A_DISK: [&str; 1] = ["synod-values"];
+
 /// Directories of the protocols' crate that are no protocol: what several of them are built on.
 const SHARED: &[&str] = &["flow"];
 
@@ -101,8 +104,9 @@ fn crates_depend_on_their_own_or_lower_groups() {
 #[test]
 fn deterministic_crates_depend_only_on_one_another() {
     let is_listed = |name: &String| DETERMINISTIC.contains(&name.as_str());
+    let is_allowed = |name: &String| is_listed(name) || ON_A_DISK.contains(&name.as_str());
     let outward =
-        dependencies().into_iter().filter(|it| is_listed(&it.from) && !is_listed(&it.to) && !it.for_tests);
+        dependencies().into_iter().filter(|it| is_listed(&it.from) && !is_allowed(&it.to) && !it.for_tests);
     let problems: Vec<String> = outward.map(|it| format!("{} depends on {}", it.from, it.to)).collect();
     complain(&problems, "deterministic crates depend only on one another");
 }

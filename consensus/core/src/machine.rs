@@ -41,6 +41,12 @@ pub trait Machine {
         false
     }
 
+    /// Whether this reply means that the machine could not read its own state from disk. Other replicas have applied the
+    /// command, so this one must stop.
+    fn is_unreadable(_reply: &Self::Reply) -> bool {
+        false
+    }
+
     /// Returns a view of the state after everything applied so far.
     fn freeze(&self) -> Self::Frozen;
 
@@ -49,6 +55,14 @@ pub trait Machine {
     /// # Errors
     /// If the snapshot cannot be read or decoded. The machine is then unusable and the replica stops.
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()>;
+
+    /// A snapshot of this replica as a peer needs it: with all that [`Frozen::save`] has left in local files.
+    ///
+    /// # Errors
+    /// If the snapshot or those files cannot be read.
+    fn for_peer(&self, snapshot: &SnapshotRef) -> io::Result<SnapshotRef> {
+        Ok(snapshot.clone())
+    }
 
     /// Goes back to an earlier state of this machine.
     ///
@@ -71,11 +85,9 @@ pub trait Tuning {
     /// when they are issued together.
     fn expect(&mut self, commands: &[Command]);
 
-    /// Whether a command is known to be a single write, so that its length says little about the work of applying it.
-    fn is_one_write(&self, command: &Command) -> bool;
-
-    /// The rough size of the overwritten values that the state still holds, and will drop later.
-    fn superseded_bytes(&self) -> u64;
+    /// Whether a snapshot would free much disk space now, although few commands came since the last. True once for each
+    /// such occasion.
+    fn wants_snapshot(&mut self) -> bool;
 }
 
 /// What a [`Machine`] with replies `R` and snapshots `F` needs for protocols without a total order.
@@ -110,6 +122,14 @@ pub trait Frozen: Clone + Send + 'static {
     /// # Errors
     /// Those of `out`.
     fn write_to(self, out: &mut dyn io::Write) -> io::Result<()>;
+
+    /// Writes the state as this replica's snapshot at `at`, which may refer to other files of the replica.
+    ///
+    /// # Errors
+    /// As [`Frozen::write_to`].
+    fn save(self, _at: Index, out: &mut dyn io::Write) -> io::Result<()> {
+        self.write_to(out)
+    }
 
     /// The whole state in memory.
     ///

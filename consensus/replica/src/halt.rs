@@ -13,6 +13,14 @@ pub enum Halt {
         /// What went wrong.
         source: std::io::Error,
     },
+    /// The state machine could not read its own state.
+    #[error(
+        "the committed command at index {at} needs data that cannot be read from this member's disk; an earlier line of the log names the file"
+    )]
+    Unreadable {
+        /// The command's position.
+        at: Index,
+    },
     /// Skipping the command would leave this replica in another state than those that know it.
     #[error(
         "the committed command at index {at} is unknown to this release: a newer release wrote it; upgrade this member and start it again"

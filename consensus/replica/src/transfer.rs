@@ -4,6 +4,7 @@
 //! many timeouts in a row it gives up and tells the protocol. A transfer that makes progress is never given up.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::time::Duration;
 
 use synod_core::{Index, NodeId, SnapshotRef, Time};
@@ -78,14 +79,21 @@ impl<M: Clone> Transfers<M> {
     }
 
     /// Starts a transfer, unless one to this peer is in progress or has just ended.
-    pub(crate) fn start(&mut self, now: Time, to: NodeId, snapshot: SnapshotRef, message: M) {
+    pub(crate) fn start(
+        &mut self,
+        now: Time,
+        to: NodeId,
+        snapshot: impl FnOnce() -> io::Result<SnapshotRef>,
+        message: M,
+    ) -> io::Result<()> {
         if self.outgoing.contains_key(&to) {
-            return;
+            return Ok(());
         }
         if let Some(pause) = self.pauses.get_mut(&to).filter(|pause| now < pause.until) {
             pause.has_failed = true;
-            return;
+            return Ok(());
         }
+        let snapshot = snapshot()?;
         let (id, patience) = (self.next_id, self.limits.patience);
         self.next_id = self.next_id.wrapping_add(1);
         let outgoing = Outgoing {
@@ -103,6 +111,7 @@ impl<M: Clone> Transfers<M> {
             retries: 0,
         };
         self.outgoing.insert(to, outgoing);
+        Ok(())
     }
 
     /// The receivers, each with the position and the size of its snapshot.
@@ -239,7 +248,8 @@ mod tests {
     }
 
     fn start(transfers: &mut Transfers<()>, now: Time) {
-        transfers.start(now, PEER, SnapshotRef::in_memory(Index(9), vec![0; 100].into()), ());
+        let snapshot = || Ok(SnapshotRef::in_memory(Index(9), vec![0; 100].into()));
+        transfers.start(now, PEER, snapshot, ()).expect("it is in memory");
     }
 
     /// The IDs and offsets of the chunks that are sent, and whether a failure is reported.

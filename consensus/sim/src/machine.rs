@@ -164,6 +164,17 @@ impl<M: Auditable> Machine for Audited<M> {
         M::is_unknown(reply)
     }
 
+    fn is_unreadable(reply: &M::Reply) -> bool {
+        M::is_unreadable(reply)
+    }
+
+    fn for_peer(&self, snapshot: &SnapshotRef) -> io::Result<SnapshotRef> {
+        let own = Contained::read(snapshot)?.inner;
+        let header = snapshot.read(0, (snapshot.bytes - own.bytes) as usize)?;
+        let inner = self.inner.for_peer(&own)?;
+        Ok(SnapshotRef::in_memory(snapshot.at, [header, inner.read(0, usize::MAX)?].concat().into()))
+    }
+
     fn freeze(&self) -> Self::Frozen {
         let (inner, seen) = (self.inner.freeze(), self.seen.clone().unwrap_or_default());
         FrozenAudited { inner, count: self.count, chain: self.chain, seen, ballast: self.ballast }
@@ -286,12 +297,23 @@ pub struct FrozenAudited<Z> {
 
 impl<Z: Frozen> Frozen for FrozenAudited<Z> {
     fn write_to(self, out: &mut dyn io::Write) -> io::Result<()> {
+        self.write_header(out)?;
+        self.inner.write_to(out)
+    }
+
+    fn save(self, at: Index, out: &mut dyn io::Write) -> io::Result<()> {
+        self.write_header(out)?;
+        self.inner.save(at, out)
+    }
+}
+
+impl<Z> FrozenAudited<Z> {
+    fn write_header(&self, out: &mut dyn io::Write) -> io::Result<()> {
         let header = [self.count, self.chain, self.seen.len() as u64, self.ballast];
         let names = self.seen.iter().flat_map(|id| [id.origin.0, id.number]);
         for number in header.into_iter().chain(names) {
             out.write_all(&number.to_le_bytes())?;
         }
-        out.write_all(&vec![0; self.ballast as usize])?;
-        self.inner.write_to(out)
+        out.write_all(&vec![0; self.ballast as usize])
     }
 }

@@ -5,9 +5,12 @@
 //! an application is another.
 
 use std::fmt::Debug;
+use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::{CommandId, Machine, NodeId, Rng, Time};
+pub use synod_wal::Disk;
 
 use crate::client::Record;
 use crate::family::{Consistency, Family};
@@ -37,6 +40,15 @@ pub trait Subject: Sized + 'static {
 
     /// Creates an empty state machine, each time that a replica starts.
     fn machine(&self, start: Start) -> Self::Machine;
+
+    /// Gives a new state machine the replica's disk, for files of its own. Its snapshots may refer to them if
+    /// `may_link`.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    fn attach(_machine: &mut Self::Machine, _disk: Arc<dyn Disk>, _may_link: bool) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Chooses a client's next request. `newest` is the greatest position in any reply so far.
     fn choose(&mut self, client: usize, newest: i64, rng: &mut Rng) -> Self::Ask;

@@ -95,6 +95,11 @@ pub trait DiskFile: Send + Sync {
     /// [`io::ErrorKind::UnexpectedEof`] when the file ends earlier; or when it cannot be read.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
 
+    /// As [`DiskFile::read_at`], if that needs no wait for the disk. False, with anything in `buffer`, otherwise.
+    fn read_cached_at(&self, _offset: u64, _buffer: &mut [u8]) -> bool {
+        false
+    }
+
     /// Writes all of `bytes` at `offset`; the implementation retries interrupted and short writes.
     ///
     /// # Errors

@@ -69,7 +69,7 @@ pub use disk::{Disk, DiskFile, Entry, EntryKind};
 pub use error::{Damage, LogError};
 pub use log::{Log, LogOptions, OnDamage, Statistics};
 pub use memory::{Fate, Fault, MemoryDisk, Operation, OperationKind, Unsynced};
-pub use names::has_log;
+pub use names::{has_log, snapshots_on};
 pub use real::RealDisk;
 pub use recover::{Recovery, TornTail};
 pub use retired::Retired;

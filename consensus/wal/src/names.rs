@@ -79,3 +79,12 @@ pub(crate) fn sort_out(entries: &[Entry], path: impl Fn(&str) -> String) -> Resu
 pub fn has_log(disk: &dyn crate::Disk) -> std::io::Result<bool> {
     Ok(disk.list()?.iter().any(|entry| number(&entry.name, "log-").is_some()))
 }
+
+/// The positions of a disk's snapshots, with those that this member is still writing.
+///
+/// # Errors
+/// If the disk cannot be listed.
+pub fn snapshots_on(disk: &dyn crate::Disk) -> std::io::Result<Vec<Index>> {
+    let position = |entry: &Entry| number(entry.name.trim_end_matches(TEMPORARY), "snapshot-").map(Index);
+    Ok(disk.list()?.iter().filter_map(position).collect())
+}

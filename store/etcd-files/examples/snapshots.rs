@@ -47,10 +47,10 @@ fn write(keys: u64, path: &Path) -> Result<(), Box<dyn std::error::Error>> {
 
     let start = Instant::now();
     let mut saved = Image::new(store.freeze_view(), Contents::of(&store)).saved();
-    let length = saved.plan(usize::MAX).ok_or("it was planned to the end")?;
+    let length = saved.plan(usize::MAX)?.ok_or("it was planned to the end")?;
     let planned = start.elapsed();
     let mut out = BufWriter::with_capacity(1 << 20, File::create(path)?);
-    saved.try_for_each(|piece| out.write_all(&piece))?;
+    saved.try_for_each(|piece| out.write_all(&piece?))?;
     out.into_inner()?.sync_all()?;
     println!("written: {length} bytes in {:?} ({planned:?} for planning), {} MiB", start.elapsed(), peak());
     Ok(())

@@ -271,7 +271,7 @@ mod tests {
     fn storage(index: u64, voters: u64) -> Vec<u8> {
         let member = |id| (id, Member { id, ..Member::default() });
         let contents = Contents { index, members: (1..=voters).map(member).collect(), ..Contents::default() };
-        Image::new(Store::new().freeze_view(), contents).saved().flatten().collect()
+        Image::new(Store::new().freeze_view(), contents).saved().flat_map(Result::unwrap).collect()
     }
 
     fn folder(db: &[u8], records: &[(i64, Vec<u8>)]) -> (tempfile::TempDir, Folder) {

@@ -127,18 +127,18 @@ impl Follower {
     /// If the history is inconsistent.
     pub fn drop_compacted_deletions(&mut self) -> Result<(), Error> {
         let (view, rest, _) = self.store.freeze().into_parts();
-        let (mut history, compacted) = (History::new(Arc::new(view)), rest.compacted);
+        let (mut history, compacted) = (History::new(Arc::new(view)).measuring(), rest.compacted);
         let is_dropped = |written: &Written<'_>| written.tombstone && written.main == compacted;
         loop {
-            match history.advance() {
+            match history.advance()? {
                 Some(written) if is_dropped(&written) => break,
                 Some(written) if written.main <= compacted => {}
                 _ => return Ok(()),
             }
         }
         history.rewind();
-        let mut builder = Builder::default();
-        while let Some(written) = history.advance() {
+        let mut builder = Builder::new(self.store.files().cloned());
+        while let Some(written) = history.advance()? {
             if !is_dropped(&written) {
                 builder.push(&written)?;
             }

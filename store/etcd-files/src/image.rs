@@ -17,6 +17,7 @@ use synod_kv::Store;
 use synod_kv::history::{Builder, History};
 use synod_kv::record::KeyValue;
 use synod_kv::snapshot::FrozenStore;
+use synod_kv::values::Files;
 use synod_kv::view::View;
 
 use crate::bolt::{self, Bucket, Db, Pairs, Writer};
@@ -161,12 +162,21 @@ pub fn status(db: &Db) -> Result<Status, Error> {
     Ok(status)
 }
 
-/// Reads a snapshot: the store with all versions that are kept, and everything that the store does not hold.
+/// Reads a snapshot: the store with all versions that are kept, and everything that the store does not hold. Long
+/// values go to temporary files.
 ///
 /// # Errors
 /// What is damaged, and where.
 pub fn read(db: &Db) -> Result<(Store, Contents), Error> {
-    let mut builder = Builder::default();
+    read_in(db, &std::env::temp_dir())
+}
+
+/// As [`read`], with the temporary files in this directory.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_in(db: &Db, scratch: &Path) -> Result<(Store, Contents), Error> {
+    let mut builder = Builder::new(Some(Files::scratch(scratch)));
     let contents = schema::read(db, |written| Ok(builder.push(&written)?))?;
     let store = builder.finish(contents.rest())?;
     Ok((store, contents))
@@ -199,7 +209,8 @@ impl Image {
     pub fn writer(&self) -> Writer {
         let few = |(name, pairs)| Bucket { name, pairs: Box::new(Few { pairs, next: 0 }) };
         let mut buckets: Vec<Bucket> = self.contents.buckets().into_iter().map(few).collect();
-        let versions = Versions { history: History::new(self.view.clone()), key: Default::default() };
+        let versions =
+            Versions { history: History::new(self.view.clone()).measuring(), key: Default::default() };
         buckets.push(Bucket { name: schema::KEY, pairs: Box::new(versions) });
         buckets.sort_by_key(|bucket| bucket.name);
         Writer::new(buckets)
@@ -223,7 +234,7 @@ impl Image {
         let _ = std::fs::remove_file(&part);
         let created = File::options().write(true).create_new(true).mode(0o600).open(&part);
         let written = created.and_then(|mut file| {
-            self.saved().try_for_each(|piece| file.write_all(&piece))?;
+            self.saved().try_for_each(|piece| file.write_all(&piece?))?;
             file.sync_all()?;
             std::fs::rename(&part, path)
         });
@@ -239,7 +250,7 @@ impl Frozen for Image {
     /// Writes the storage file without its hash.
     fn write_to(self, out: &mut dyn Write) -> io::Result<()> {
         let mut writer = self.writer();
-        while let Some(piece) = writer.piece() {
+        while let Some(piece) = writer.piece()? {
             out.write_all(&piece)?;
         }
         Ok(())
@@ -256,27 +267,32 @@ pub struct Saved {
 
 impl Saved {
     /// Looks at so many versions, to find out how long it will be; gives the length, hash included, when it is known.
-    pub fn plan(&mut self, versions: usize) -> Option<u64> {
-        self.writer.plan(versions).map(|length| length + HASH_BYTES)
+    ///
+    /// # Errors
+    /// As [`Writer::plan`].
+    pub fn plan(&mut self, versions: usize) -> io::Result<Option<u64>> {
+        Ok(self.writer.plan(versions)?.map(|length| length + HASH_BYTES))
     }
 }
 
 impl Iterator for Saved {
-    type Item = Bytes;
+    type Item = io::Result<Bytes>;
 
-    fn next(&mut self) -> Option<Bytes> {
-        let Some(piece) = self.writer.piece() else {
-            return self.hash.take().map(|hash| Bytes::copy_from_slice(&hash.finalize()));
-        };
-        self.hash.as_mut()?.update(&piece);
-        Some(piece)
+    fn next(&mut self) -> Option<io::Result<Bytes>> {
+        let mut hash = self.hash.take()?;
+        Some(self.writer.piece().map(|piece| {
+            let Some(piece) = piece else { return Bytes::copy_from_slice(&hash.finalize()) };
+            hash.update(&piece);
+            self.hash = Some(hash);
+            piece
+        }))
     }
 }
 
 impl Read for Saved {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.rest.is_empty() {
-            self.rest = self.next().unwrap_or_default();
+            self.rest = self.next().transpose()?.unwrap_or_default();
         }
         let taken = self.rest.split_to(self.rest.len().min(buffer.len()));
         buffer[..taken.len()].copy_from_slice(&taken);
@@ -291,10 +307,9 @@ struct Few {
 }
 
 impl Pairs for Few {
-    fn advance(&mut self) -> Option<(&[u8], &[u8])> {
-        let (key, value) = self.pairs.get(self.next)?;
+    fn advance(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
         self.next += 1;
-        Some((key, value))
+        Ok(self.pairs.get(self.next - 1).map(|(key, value)| (&key[..], &value[..])))
     }
 
     fn rewind(&mut self) {
@@ -309,10 +324,10 @@ struct Versions {
 }
 
 impl Pairs for Versions {
-    fn advance(&mut self) -> Option<(&[u8], &[u8])> {
-        let written = self.history.advance()?;
+    fn advance(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
+        let Some(written) = self.history.advance()? else { return Ok(None) };
         let key = schema::revision_key(written.main, written.sub, written.tombstone, &mut self.key);
-        Some((key, written.pair))
+        Ok(Some((key, written.pair)))
     }
 
     fn rewind(&mut self) {

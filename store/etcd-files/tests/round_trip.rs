@@ -73,7 +73,8 @@ fn users_members_and_alarms_come_back() {
         storage_version: "3.6.0".into(),
         ..Contents::of(&store)
     };
-    let bytes: Vec<u8> = Image::new(store.freeze_view(), contents.clone()).saved().flatten().collect();
+    let bytes: Vec<u8> =
+        Image::new(store.freeze_view(), contents.clone()).saved().flat_map(Result::unwrap).collect();
     let file = in_memory(&bytes);
     let db = image::open_source(file.source, file.bytes, Hash::Checked).expect("it is whole");
     assert_eq!(image::read(&db).expect("it is sound").1, contents);
@@ -89,7 +90,7 @@ fn a_file_is_made_as_it_is_asked_for() {
     let mut steps = 0;
     let length = loop {
         steps += 1;
-        if let Some(length) = planned.plan(100) {
+        if let Some(length) = planned.plan(100).unwrap() {
             break length;
         }
     };

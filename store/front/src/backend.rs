@@ -23,11 +23,12 @@ use parking_lot::RwLock;
 use synod_api::Method;
 use synod_core::{NodeId, Role};
 use synod_kv::Store;
-use synod_kv::op::Op;
+use synod_kv::op::{Op, Reply};
 use synod_kv::watch::StreamId;
 pub use synod_node::MemberChange;
 use tokio::sync::{oneshot, watch};
 
+use crate::background::run_reading;
 use crate::call::completions::PendingCall;
 use crate::call::payload::Payload;
 use crate::call::session::Place;
@@ -205,8 +206,19 @@ pub enum Waiter {
 }
 
 impl Waiter {
-    /// Delivers the outcome; ignored if the receiver is gone.
+    /// Delivers the outcome; ignored if the receiver is gone. An unread reply is completed on another thread first.
     pub fn complete(self, outcome: Outcome) {
+        match outcome {
+            Ok(Reply { revision, result: Ok(mut reply) }) if reply.is_unread() => {
+                drop(run_reading(move || {
+                    self.deliver(Ok(Reply { revision, result: reply.read().map(|()| reply) }))
+                }));
+            }
+            outcome => self.deliver(outcome),
+        }
+    }
+
+    fn deliver(self, outcome: Outcome) {
         match self {
             Waiter::Future(sender) => _ = sender.send(outcome),
             Waiter::Connection(call) => call.complete(outcome),

@@ -2,7 +2,7 @@
 //!
 //! [`run_long`] starts a thread for work that may take seconds. [`run_short`] queues small pieces of work, such as the
 //! next piece of a large response, to a small pool, so that ten thousand clients with large reads do not need ten
-//! thousand threads. All of them run at a lower priority than the event loop.
+//! thousand threads. [`run_reading`] has a larger pool, for work that may wait for the disk. All of them run at a lower priority than the event loop.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -26,6 +26,9 @@ const PATIENT: i32 = 5;
 /// The size of the pool for small pieces of work.
 const THREADS_MAX: usize = 4;
 
+/// The size of the pool for work that may wait for the disk: so many requests wait before one delays another.
+const READERS: usize = 16;
+
 /// The status for background work that panicked, which is a bug.
 pub fn failed(error: impl std::fmt::Display) -> Status {
     Status::new(Code::Internal, format!("synod: a long read failed: {error}"))
@@ -45,12 +48,12 @@ pub async fn run_long<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 
 /// Runs a small piece of work on the pool. The channel closes without a result if it panics, which is a bug.
 pub fn run_short<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
-    let (sender, done) = oneshot::channel();
-    POOL.take(Box::new(move || {
-        // The receiver may be gone.
-        let _ = sender.send(work());
-    }));
-    done
+    POOL.run(work)
+}
+
+/// As [`run_short`], for work that may wait for the disk.
+pub fn run_reading<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+    READING.run(work)
 }
 
 /// Runs `work` with [`run_short`] if its input is larger than [`AT_ONCE_BYTES`], and inline otherwise.
@@ -84,7 +87,12 @@ static UNFINISHED: AtomicUsize = AtomicUsize::new(0);
 type Work = Box<dyn FnOnce() + Send>;
 
 /// The pool for small pieces of work, shared by all members of this process.
-static POOL: LazyLock<Pool> = LazyLock::new(Pool::start);
+static POOL: LazyLock<Pool> = LazyLock::new(|| {
+    Pool::start(&POOL, "short", std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX))
+});
+
+/// The pool for work that may wait for the disk.
+static READING: LazyLock<Pool> = LazyLock::new(|| Pool::start(&READING, "read", READERS));
 
 #[derive(Default)]
 struct Pool {
@@ -95,13 +103,20 @@ struct Pool {
 }
 
 impl Pool {
-    fn start() -> Pool {
-        let count = std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
+    /// Starts the threads of `pool`, which wait until it is set to the result.
+    fn start(pool: &'static LazyLock<Pool>, name: &str, count: usize) -> Pool {
         let begin =
-            |number| std::thread::Builder::new().name(format!("short-{number}")).spawn(|| POOL.work());
+            |number| std::thread::Builder::new().name(format!("{name}-{number}")).spawn(|| pool.work());
         // Fewer threads than planned are enough.
         let has_threads = (0..count).filter(|number| begin(*number).is_ok()).count() > 0;
         Pool { has_threads, ..Pool::default() }
+    }
+
+    fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+        let (sender, done) = oneshot::channel();
+        // The receiver may be gone.
+        self.take(Box::new(move || drop(sender.send(work()))));
+        done
     }
 
     fn take(&self, work: Work) {

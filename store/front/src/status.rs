@@ -239,6 +239,7 @@ impl From<OpError> for Status {
             ),
             OpError::NeedsOneOrder(sentence) => Status::new(Code::FailedPrecondition, sentence),
             OpError::Malformed => Status::new(Code::Internal, "etcdserver: malformed command"),
+            OpError::Unreadable => Status::new(Code::Unavailable, error.to_string()),
             OpError::UnknownCommand => Status::new(Code::Internal, error.to_string()),
             OpError::UserEmpty
             | OpError::RoleEmpty

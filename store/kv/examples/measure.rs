@@ -130,7 +130,7 @@ fn main() {
         let mut piece = BytesMut::with_capacity(70 << 10);
         while !cursor.is_done() {
             piece.clear();
-            cursor.read(usize::MAX, 64 << 10, &mut piece);
+            cursor.read(usize::MAX, 64 << 10, &mut piece).expect("it is in memory");
         }
         rss_max = resident();
     });

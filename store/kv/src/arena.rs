@@ -12,16 +12,21 @@
 //! Sealed chunks are shared and immutable; only the tail, and a chunk that is being moved, are written. So a
 //! frozen copy shares all chunks but those two.
 //!
-//! A record: varint(length of the pair * 4 + has a lease * 2 + tombstone), varint(sub revision), for a
-//! tombstone varint(main revision) (a put has it in its pair), CRC-32C of the pair, the pair. A tombstone's
-//! pair holds only its key, as in etcd. Everything needed of a superseded version is in its first bytes.
+//! A long value is not in its record, but in [`Values`], under the same revision.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use smallvec::SmallVec;
+pub(crate) use synod_values::Rev;
+use synod_values::{Files, Values};
 
-use crate::record::{KeyValue, put_varint, take_slice, take_varint, varint_len};
+use crate::error::OpError;
+use crate::holes::Copier;
+use crate::record::KeyValue;
+use crate::version::Header;
+pub(crate) use crate::version::{Accounts, Record, mix, tombstone_size, version_size};
 
 /// The size of a chunk; a larger record gets a chunk of its own. Just below the size from which common
 /// allocators map pages for each block.
@@ -29,15 +34,6 @@ pub(crate) const CHUNK_BYTES: usize = 128 * 1024 - 64;
 
 /// Things that are prefetched together.
 pub(crate) type Few<T> = SmallVec<[T; 64]>;
-
-/// A full revision, as in etcd: the write, and the change within it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Rev {
-    /// Counts the writes.
-    pub(crate) main: i64,
-    /// Counts the changes of one write, from 0.
-    pub(crate) sub: u32,
-}
 
 /// A reference to a version's record, with a flag for tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,213 +63,6 @@ impl At {
     pub(crate) fn offset(self) -> u32 {
         self.offset
     }
-}
-
-/// A record, parsed as far as is cheap.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Record<'a> {
-    /// The change's number within its write.
-    pub(crate) sub: u32,
-    /// A tombstone's main revision; 0 for a put, whose pair holds it.
-    tombstone_main: i64,
-    /// Whether it marks a deletion.
-    pub(crate) tombstone: bool,
-    /// Whether the pair has a lease.
-    leased: bool,
-    crc: u32,
-    /// The encoded pair.
-    pub(crate) kv: &'a [u8],
-}
-
-/// The fields before a pair.
-#[derive(Clone, Copy, Debug)]
-struct Header {
-    rev: Rev,
-    tombstone: bool,
-    leased: bool,
-    crc: u32,
-    length: usize,
-}
-
-impl Header {
-    fn head(&self) -> u64 {
-        (self.length as u64) << 2 | u64::from(self.leased) << 1 | u64::from(self.tombstone)
-    }
-
-    fn encoded_len(&self) -> usize {
-        let main = if self.tombstone { varint_len(self.rev.main as u64) } else { 0 };
-        varint_len(self.head()) + varint_len(self.rev.sub.into()) + main + CRC_BYTES
-    }
-
-    fn encode(&self, out: &mut Vec<u8>) {
-        put_varint(out, self.head());
-        put_varint(out, self.rev.sub.into());
-        if self.tombstone {
-            put_varint(out, self.rev.main as u64);
-        }
-        out.extend_from_slice(&self.crc.to_le_bytes());
-    }
-
-    /// The header of a pair, without its checksum.
-    #[inline]
-    fn of(rev: Rev, tombstone: bool, pair: &KeyValue<'_>) -> Header {
-        Header { rev, tombstone, leased: pair.lease != 0, crc: 0, length: pair.encoded_len() }
-    }
-
-    /// Appends the whole record; returns its size and digest.
-    #[inline]
-    fn write_record(&self, pair: &KeyValue<'_>, out: &mut Vec<u8>) -> Accounts {
-        // The checksum covers bytes that are written after it, so it is filled in at the end.
-        self.encode(out);
-        let start = out.len();
-        pair.encode(out);
-        let crc = crc32c::crc32c(&out[start..]);
-        out[start - CRC_BYTES..start].copy_from_slice(&crc.to_le_bytes());
-        accounts(self.rev, self.tombstone, crc, self.length)
-    }
-}
-
-const CRC_BYTES: usize = 4;
-
-impl<'a> Record<'a> {
-    // Returned through memory, its fields stall the loads that copy them.
-    #[inline(always)]
-    fn parse(bytes: &mut &'a [u8]) -> Option<Record<'a>> {
-        let head = take_varint(bytes)?;
-        let tombstone = head & 1 != 0;
-        let sub = u32::try_from(take_varint(bytes)?).ok()?;
-        let tombstone_main = if tombstone { i64::try_from(take_varint(bytes)?).ok()? } else { 0 };
-        let (crc, rest) = bytes.split_first_chunk::<CRC_BYTES>()?;
-        let (kv, rest) = rest.split_at_checked(usize::try_from(head >> 2).ok()?)?;
-        *bytes = rest;
-        let (leased, crc) = (head & 2 != 0, u32::from_le_bytes(*crc));
-        Some(Record { sub, tombstone_main, tombstone, leased, crc, kv })
-    }
-
-    /// The longest header.
-    pub(crate) const HEADER_BYTES_MAX: usize = 30 + CRC_BYTES;
-
-    /// The length of the record at the start of `bytes`, header included, if the whole header is there.
-    pub(crate) fn length(bytes: &[u8]) -> Option<usize> {
-        let mut rest = bytes;
-        let head = take_varint(&mut rest)?;
-        take_varint(&mut rest)?;
-        if head & 1 != 0 {
-            take_varint(&mut rest)?;
-        }
-        (bytes.len() - rest.len() + CRC_BYTES).checked_add(usize::try_from(head >> 2).ok()?)
-    }
-
-    /// Parses a record from a snapshot; `None` unless it is exactly what [`Arena::append`] would have written.
-    pub(crate) fn parse_checked(mut bytes: &'a [u8]) -> Option<(Record<'a>, KeyValue<'a>)> {
-        let length = bytes.len();
-        let record = Record::parse(&mut bytes).filter(|_| bytes.is_empty())?;
-        let pair = KeyValue::parse(record.kv)?;
-        let numbers = [pair.create, pair.modified, pair.version];
-        let sound = match record.tombstone {
-            true => {
-                numbers == [0; 3] && pair.value.is_empty() && pair.lease == 0 && record.tombstone_main > 1
-            }
-            false => {
-                numbers.iter().all(|number| *number > 0) && pair.create <= pair.modified && pair.modified > 1
-            }
-        };
-        let exact = record.raw_len() == length
-            && pair.encoded_len() == record.kv.len()
-            && record.leased == (pair.lease != 0)
-            && record.crc == crc32c::crc32c(record.kv)
-            && !pair.key.is_empty();
-        (sound && exact).then_some((record, pair))
-    }
-
-    /// The lease of the pair; 0 for none.
-    pub(crate) fn lease(&self) -> i64 {
-        if self.leased { self.pair().lease } else { 0 }
-    }
-
-    pub(crate) fn pair(&self) -> KeyValue<'a> {
-        KeyValue::parse(self.kv).expect("the arena holds pairs that it encoded or checked itself")
-    }
-
-    /// The pair without its value and lease, which may lie in memory that is not cached.
-    pub(crate) fn numbers(&self) -> KeyValue<'a> {
-        KeyValue::parse_head(&mut { self.kv })
-            .expect("the arena holds pairs that it encoded or checked itself")
-    }
-
-    #[inline]
-    pub(crate) fn key(&self) -> &'a [u8] {
-        let mut rest = &self.kv[1..];
-        take_slice(&mut rest).expect("the arena holds pairs that it encoded or checked itself")
-    }
-
-    pub(crate) fn main(&self) -> i64 {
-        if self.tombstone {
-            return self.tombstone_main;
-        }
-        let mut rest = &self.kv[1..];
-        let main = take_slice(&mut rest).and_then(|_| {
-            // create_revision and mod_revision follow the key, and neither is ever 0.
-            rest = rest.get(1..)?;
-            take_varint(&mut rest)?;
-            rest = rest.get(1..)?;
-            take_varint(&mut rest)
-        });
-        main.expect("the arena holds pairs that it encoded or checked itself") as i64
-    }
-
-    pub(crate) fn rev(&self) -> Rev {
-        Rev { main: self.main(), sub: self.sub }
-    }
-
-    /// The size of the whole record in its chunk.
-    pub(crate) fn raw_len(&self) -> usize {
-        let rev = Rev { main: self.tombstone_main, sub: self.sub };
-        let (tombstone, leased, crc, length) = (self.tombstone, self.leased, self.crc, self.kv.len());
-        Header { rev, tombstone, leased, crc, length }.encoded_len() + length
-    }
-
-    /// The size and digest of this version; `main` is its main revision, which takes some work to find.
-    pub(crate) fn accounts_at(&self, main: i64) -> Accounts {
-        accounts(Rev { main, sub: self.sub }, self.tombstone, self.crc, self.kv.len())
-    }
-}
-
-/// The size and the digest of versions: of one, or the sum of all.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Accounts {
-    pub(crate) size: u64,
-    pub(crate) digest: u64,
-}
-
-/// The size of a version is that of its pair plus a fixed overhead; the digest is a hash of its identity.
-fn accounts(rev: Rev, tombstone: bool, crc: u32, length: usize) -> Accounts {
-    let content = u64::from(crc) << 32 | length as u64;
-    let digest = mix(
-        mix(content ^ u64::from(tombstone)).wrapping_add(mix(rev.main as u64 ^ u64::from(rev.sub) << 40))
-    );
-    Accounts { size: version_size(length), digest }
-}
-
-/// The size of a version whose pair has this length.
-pub(crate) fn version_size(length: usize) -> u64 {
-    length as u64 + VERSION_OVERHEAD_BYTES
-}
-
-/// The size of a key's tombstone.
-pub(crate) fn tombstone_size(key: &[u8]) -> u64 {
-    version_size(KeyValue { key, ..KeyValue::default() }.encoded_len())
-}
-
-/// The rough overhead of a version: header, index, allocator.
-const VERSION_OVERHEAD_BYTES: u64 = 32;
-
-/// Scatters a number's bits (the finaliser of splitmix64).
-pub(crate) fn mix(mut z: u64) -> u64 {
-    z = z.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }
 
 /// A sealed chunk, and its place in the history.
@@ -315,11 +104,13 @@ pub(crate) struct Arena {
     moving: Option<Open>,
     /// Bytes of sealed chunks.
     sealed_bytes: usize,
+    /// The values of the stubs.
+    pub(crate) values: Values,
 }
 
 impl Arena {
-    pub(crate) fn new() -> Arena {
-        Arena { chunks: vec![None], ..Arena::default() }
+    pub(crate) fn new(files: Option<Arc<Files>>) -> Arena {
+        Arena { chunks: vec![None], values: Values::new(files), ..Arena::default() }
     }
 
     #[inline]
@@ -340,9 +131,21 @@ impl Arena {
         Record::parse(&mut bytes).expect("the arena holds records that it wrote itself")
     }
 
-    /// The encoded pair of a version without a copy, if its chunk is sealed.
+    /// The encoded pair of a version without a copy, if it is whole and its chunk is sealed.
     pub(crate) fn shared_pair(&self, at: At) -> Option<Bytes> {
-        self.chunks[at.chunk() as usize].as_ref().map(|sealed| sealed.slice_ref(self.record(at).kv))
+        Some(self.chunks[at.chunk() as usize].as_ref()?.slice_ref(self.record(at).inline()?))
+    }
+
+    /// Appends the record that a version has with its value, waiting for the disk as `copier` does.
+    pub(crate) fn put_whole_record(
+        &self,
+        record: &Record<'_>,
+        copier: &mut Copier,
+        out: &mut BytesMut,
+    ) -> Result<(), OpError> {
+        record.put_whole_header(out);
+        copier.put(self, record, out);
+        copier.check()
     }
 
     /// The main revision of the last version that was appended.
@@ -368,8 +171,13 @@ impl Arena {
 
     /// Appends a version and returns its size and digest; revisions must ascend.
     pub(crate) fn append(&mut self, rev: Rev, tombstone: bool, pair: &KeyValue<'_>) -> (At, Accounts) {
-        let header = Header::of(rev, tombstone, pair);
-        let at = self.begin(rev, tombstone, header.encoded_len() + header.length);
+        let header = if self.values.takes(pair.value.len()) {
+            self.values.push(rev, pair.value);
+            Header::of_stub(rev, pair)
+        } else {
+            Header::of(rev, tombstone, pair)
+        };
+        let at = self.begin(rev, tombstone, header.record_len());
         (at, header.write_record(pair, &mut self.tail.bytes))
     }
 
@@ -547,7 +355,7 @@ mod tests {
     /// Records of any length are read back, and a half-empty tail is used again instead of being shrunk.
     #[test]
     fn long_records_leave_no_gaps() {
-        let (mut arena, mut written) = (Arena::new(), Vec::new());
+        let (mut arena, mut written) = (Arena::new(None), Vec::new());
         let mut append = |arena: &mut Arena, length: usize| {
             let (main, value) = (written.len() as i64 + 2, vec![written.len() as u8; length]);
             let pair = KeyValue { key: b"k", value: &value, ..KeyValue::default() };
@@ -561,7 +369,7 @@ mod tests {
         }
         assert_eq!(arena.tail.bytes.capacity(), CHUNK_BYTES);
         for (at, value) in &written {
-            assert_eq!(arena.record(*at).pair().value, value);
+            assert_eq!(arena.record(*at).stored().value, value);
         }
     }
 }

@@ -121,6 +121,11 @@ pub enum OpError {
         "synod: authentication is enabled, and a proxy cannot prove its client's identity to several members: connect to a member directly"
     )]
     Unnamed,
+    /// A value cannot be read from this replica's disk. A write that only needed it for its reply has taken effect.
+    #[error(
+        "synod: a value cannot be read from this member's disk, and its log names the file: use another member"
+    )]
+    Unreadable,
     /// The operation needs a total order of writes, which the protocol does not provide; the text says why.
     #[error("{0}")]
     NeedsOneOrder(&'static str),

@@ -4,7 +4,8 @@
 //! revision as in etcd's storage (eight bytes main, an underscore, eight bytes sub, and `t` for a tombstone),
 //! then its pair. At and below the compacted revision, only versions count that are their key's latest at the
 //! requested revision (etcd's `Keep`; the transcripts show it). If no key exists then, etcd hashes all versions
-//! that compaction kept, and so does this. Compacted versions that are still in memory make no difference.
+//! that compaction kept, and so does this. Compacted versions that are still in memory make no difference. Values in
+//! files are not read: the checksums of their pairs are known.
 //!
 //! A hash changes when the history below its revision is compacted. As in etcd, the hash of the compacted revision itself
 //! is therefore kept as it was before: `CompactionHashes`.
@@ -57,7 +58,10 @@ impl View {
                 }
             }
             hash = crc32c::crc32c_append(hash, revision_key(&record).as_ref());
-            hash = crc32c::crc32c_append(hash, record.kv);
+            hash = match record.inline() {
+                Some(pair) => crc32c::crc32c_append(hash, pair),
+                None => crate::crc::append(hash, record.crc(), record.pair_len() as u32),
+            };
         }
         HashKv { hash, compact_revision: self.compacted, hash_revision: until }
     }

@@ -9,10 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use synod_core::Index;
+use synod_values::{Files, Reader};
 
-use crate::arena::{Accounts, Rev};
+use crate::arena::{Accounts, Arena, Rev};
 use crate::auth::AuthState;
+use crate::holes::Copier;
 use crate::lease::{Lease, Leases};
 use crate::mvcc::Mvcc;
 use crate::once::Clients;
@@ -37,12 +40,15 @@ pub struct Written<'a> {
 }
 
 /// Iterates over all versions of a frozen view, oldest first.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct History {
     view: Arc<View>,
     chunks: Vec<u32>,
     chunk: usize,
     offset: usize,
+    /// `None` while long values are left blank.
+    copier: Option<Copier>,
+    pair: BytesMut,
 }
 
 impl History {
@@ -50,19 +56,29 @@ impl History {
     #[must_use]
     pub fn new(view: Arc<View>) -> History {
         let view = if view.deletions.is_empty() { view } else { Arc::new(view.completed().into_owned()) };
-        History { chunks: view.arena.chunk_names(), view, chunk: 0, offset: 0 }
+        let copier = Some(Copier::waiting(Reader::passing()));
+        History { chunks: view.arena.chunk_names(), view, chunk: 0, offset: 0, copier, pair: BytesMut::new() }
+    }
+
+    /// Gives zeros instead of the values that are in files, until [`History::rewind`]: for a pass that only measures.
+    #[must_use]
+    pub fn measuring(self) -> History {
+        History { copier: None, ..self }
     }
 
     /// Starts again at the oldest version.
     pub fn rewind(&mut self) {
-        (self.chunk, self.offset) = (0, 0);
+        (self.chunk, self.offset, self.copier) = (0, 0, Some(Copier::waiting(Reader::passing())));
     }
 
-    /// The next version; `None` at the end.
-    pub fn advance(&mut self) -> Option<Written<'_>> {
+    /// The next version; `None` at the end. May wait for the disk.
+    ///
+    /// # Errors
+    /// If its value cannot be read.
+    pub fn advance(&mut self) -> io::Result<Option<Written<'_>>> {
         let View { arena, index, compacted, .. } = &*self.view;
         loop {
-            let chunk = *self.chunks.get(self.chunk)?;
+            let Some(&chunk) = self.chunks.get(self.chunk) else { return Ok(None) };
             let Some((at, record)) = arena.record_from(chunk, self.offset) else {
                 (self.chunk, self.offset) = (self.chunk + 1, 0);
                 continue;
@@ -74,9 +90,20 @@ impl History {
                     index.get(arena, record.key()).and_then(|slot| slot.version_at(arena, *compacted));
                 newest == Some(at) && (!record.tombstone || main == *compacted)
             };
-            if is_kept {
-                return Some(Written { main, sub: record.sub, tombstone: record.tombstone, pair: record.kv });
+            if !is_kept {
+                continue;
             }
+            self.pair.clear();
+            match &mut self.copier {
+                _ if record.inline().is_some() => {}
+                Some(copier) => {
+                    copier.put(arena, &record, &mut self.pair);
+                    copier.check().map_err(io::Error::other)?;
+                }
+                None => self.pair.resize(record.pair_len(), 0),
+            }
+            let pair = record.inline().unwrap_or(&self.pair);
+            return Ok(Some(Written { main, sub: record.sub, tombstone: record.tombstone, pair }));
         }
     }
 }
@@ -116,11 +143,18 @@ pub struct Builder {
 
 impl Default for Builder {
     fn default() -> Builder {
-        Builder { view: View::empty(), sum: Accounts::default(), last: Rev::default() }
+        Builder::new(None)
     }
 }
 
 impl Builder {
+    /// A builder that keeps long values in these files, or in memory.
+    #[must_use]
+    pub fn new(files: Option<Arc<Files>>) -> Builder {
+        let view = View { arena: Arena::new(files), ..View::empty() };
+        Builder { view, sum: Accounts::default(), last: Rev::default() }
+    }
+
     /// Adds the next version.
     ///
     /// # Errors
@@ -190,6 +224,8 @@ impl Builder {
             applied: Index::ZERO,
             clients: Clients::default(),
             auth: rest.auth,
+            can_be_linked: false,
+            origin: (0, 0),
             convergent: None,
         })?;
         if is_compacted {
@@ -235,7 +271,7 @@ mod tests {
             }
             let mut builder = Builder::default();
             let mut history = History::new(store.freeze_view());
-            while let Some(written) = history.advance() {
+            while let Some(written) = history.advance().expect("it is in memory") {
                 builder.push(&written).expect("it is in order");
             }
             let leases = store.leases().iter().map(|(id, lease)| (id, lease.ttl, lease.remaining)).collect();

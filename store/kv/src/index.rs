@@ -390,7 +390,7 @@ mod tests {
     use crate::record::KeyValue;
 
     fn inserted(keys: impl Iterator<Item = String>) -> (Arena, Index) {
-        let (mut arena, mut index) = (Arena::new(), Index::default());
+        let (mut arena, mut index) = (Arena::new(None), Index::default());
         for (number, key) in keys.enumerate() {
             let pair = KeyValue { key: key.as_bytes(), ..KeyValue::default() };
             let main = number as i64 + 1;

@@ -3,7 +3,7 @@
 //! There is one bit for every eight bytes of the arena, set where a kept record begins. A record's number is the count
 //! of the bits before its own, so nothing is sorted or searched. The bits and their counts take a fiftieth of the arena.
 
-use crate::arena::{Arena, At};
+use crate::arena::{Arena, At, Record};
 
 /// No record is shorter, so no two share a bit.
 const BYTES_PER_BIT: usize = 8;
@@ -82,16 +82,10 @@ impl<'a> Kept<'a> {
         self.chunks[at.chunk() as usize].number + usize::from(self.before[word]) + in_word
     }
 
-    /// The bytes of the kept records in order; neighbours in a chunk come as one slice.
-    pub(crate) fn runs(&self) -> impl Iterator<Item = &'a [u8]> {
-        self.arena.chunks().flat_map(move |(id, bytes)| {
-            let mut records = Arena::records_of(id, bytes);
-            std::iter::from_fn(move || {
-                let from = records.find(|(at, ..)| self.contains(*at))?.0.offset() as usize;
-                let left_out = records.find(|(at, ..)| !self.contains(*at));
-                Some(&bytes[from..left_out.map_or(bytes.len(), |(at, ..)| at.offset() as usize)])
-            })
-        })
+    /// The kept records in order, each with its bytes.
+    pub(crate) fn records(&self) -> impl Iterator<Item = (Record<'a>, &'a [u8])> {
+        let all = self.arena.chunks().flat_map(|(id, bytes)| Arena::records_of(id, bytes));
+        all.filter(|(at, ..)| self.contains(*at)).map(|(_, record, raw)| (record, raw))
     }
 }
 
@@ -106,7 +100,7 @@ mod tests {
     /// Any choice of records is numbered in order and written whole: the shortest ones, and those longer than a chunk.
     #[test]
     fn numbers_follow_the_history() {
-        let (mut arena, mut rng, long) = (Arena::new(), Rng::new(1), vec![7; 3 * CHUNK_BYTES]);
+        let (mut arena, mut rng, long) = (Arena::new(None), Rng::new(1), vec![7; 3 * CHUNK_BYTES]);
         for main in 2..40_000 {
             let length = if main % 15_000 == 0 { long.len() } else { rng.below(3).pow(4) as usize };
             let pair = KeyValue { key: b"k", value: &long[..length], ..KeyValue::default() };
@@ -117,7 +111,10 @@ mod tests {
             let chosen: Vec<_> = all.filter(|_| rng.below(100) < percent).collect();
             let kept = Kept::of(&arena, chosen.iter().rev().map(|(at, ..)| *at));
             assert!(chosen.iter().map(|(at, ..)| kept.number(*at)).eq(0..kept.count()), "{percent} %");
-            assert!(kept.runs().flatten().eq(chosen.iter().flat_map(|(.., raw)| *raw)), "{percent} %");
+            assert!(
+                kept.records().flat_map(|(_, raw)| raw).eq(chosen.iter().flat_map(|(.., raw)| *raw)),
+                "{percent} %"
+            );
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The replicated key-value store: MVCC with transactions, leases and watches, as in etcd.
 //!
 //! It is a state machine in the sense of [`synod_core::Machine`], and independent of protocols, protobuf
-//! services, clocks, threads and files. Commands come in as [`op::Op`]s, in order. Only the expiry of leases
+//! services, clocks and threads. Commands come in as [`op::Op`]s, in order. Only the expiry of leases
 //! and logins depends on time, which is an argument; neither is replicated.
 //!
 //! From the outside in:
@@ -16,16 +16,20 @@
 //! - [`watch`]: the watch hub
 //! - `deletion`, `live`, `weight`, `interval`: large deletions, whose tombstones are written later
 //! - `marks`: which of two writes wins where there is no total order
-//! - `mvcc`, `index` (`leaf`, `slot`), `arena`, [`record`]: versions, their index and their storage; `scrub`:
-//!   freeing memory after compaction
+//! - `mvcc`, `index` (`leaf`, `slot`), `arena`, `version`, [`record`]: versions, their index and their storage;
+//!   `scrub`: freeing memory after compaction
+//! - [`values`]: long values, in files; [`holes`]: replies that wait for them; [`linked`]: snapshots that name them
 
 mod arena;
 pub mod auth;
+mod by_value;
+mod crc;
 mod deletion;
 pub mod error;
 mod fields;
 pub mod hash;
 pub mod history;
+pub mod holes;
 mod index;
 mod interval;
 mod kept;
@@ -33,6 +37,7 @@ mod leaf;
 pub mod lease;
 pub mod lessor;
 pub mod level;
+pub mod linked;
 mod live;
 mod lookahead;
 mod marks;
@@ -51,10 +56,13 @@ pub mod snapshot;
 pub mod store;
 mod txn;
 mod txn_wire;
+mod unread;
 pub mod validate;
+mod version;
 pub mod view;
 pub mod watch;
 mod weight;
 
 pub use error::OpError;
 pub use store::Store;
+pub use synod_values as values;

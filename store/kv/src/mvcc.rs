@@ -49,8 +49,6 @@ pub(crate) struct Mvcc {
     keys: usize,
     /// By ascending revision.
     doomed: VecDeque<Garbage>,
-    /// The sum of their sizes.
-    doomed_bytes: u64,
     lookahead: Lookahead,
 }
 
@@ -88,7 +86,6 @@ impl Mvcc {
             digest: 0,
             keys: 0,
             doomed: VecDeque::new(),
-            doomed_bytes: 0,
             lookahead: Lookahead::default(),
         }
     }
@@ -124,7 +121,6 @@ impl Mvcc {
             size: sum.size,
             digest: sum.digest,
             doomed: VecDeque::new(),
-            doomed_bytes: 0,
             lookahead: Lookahead::default(),
         };
         for (revision, accounts) in doomed {
@@ -170,11 +166,6 @@ impl Mvcc {
             }
         }
         sum
-    }
-
-    /// The size of the versions that later compactions will remove.
-    pub(crate) fn superseded_bytes(&self) -> u64 {
-        self.doomed_bytes
     }
 
     /// A hint that these keys are written next, in this order.
@@ -287,7 +278,6 @@ impl Mvcc {
     }
 
     fn note(&mut self, revision: i64, accounts: Accounts) {
-        self.doomed_bytes += accounts.size;
         let garbage = Garbage { revision, bytes: accounts.size, digest: accounts.digest };
         if self.doomed.back().is_none_or(|last| last.revision < revision) {
             return self.doomed.push_back(garbage);
@@ -310,19 +300,22 @@ impl Mvcc {
         let note = self.doomed.iter_mut().rev().find(|note| note.revision == revision);
         let note = note.expect("a tombstone's end was noted when it was written");
         note.bytes -= accounts.size;
-        self.doomed_bytes -= accounts.size;
         note.digest = note.digest.wrapping_sub(accounts.digest);
     }
 
-    /// Compacts: subtracts the removed versions at once; their memory is freed later.
-    pub(crate) fn compact(&mut self, revision: i64) {
+    /// Compacts: subtracts the removed versions at once; their memory is freed later. Returns their size.
+    pub(crate) fn compact(&mut self, revision: i64) -> u64 {
         assert!(revision > self.view.compacted && revision <= self.view.revision, "checked by the caller");
         self.view.compacted = revision;
+        let before = self.size;
         while let Some(note) = self.doomed.front().filter(|note| note.revision <= revision) {
             self.size -= note.bytes;
-            self.doomed_bytes -= note.bytes;
             self.digest = self.digest.wrapping_sub(note.digest);
             self.doomed.pop_front();
         }
+        if self.doomed.len() < self.doomed.capacity() / 4 {
+            self.doomed.shrink_to(2 * self.doomed.len());
+        }
+        before - self.size
     }
 }

@@ -6,14 +6,13 @@
 //!
 //! The server calls the stateless checks in [`crate::validate`] before it proposes an operation.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use crate::auth::{AuthOp, Caller};
 use crate::error::OpError;
+use crate::holes::Holes;
 use crate::record::KvList;
-use crate::view::View;
+pub use crate::unread::Unread;
 
 /// A lease may live at most this many seconds.
 pub const LEASE_TTL_MAX: i64 = 9_000_000_000;
@@ -368,29 +367,6 @@ impl ClientRequest {
     }
 }
 
-/// A deferred read of a transaction: the request, and the state at that point.
-#[derive(Clone, Debug)]
-pub struct Unread {
-    pub(crate) view: Arc<View>,
-    pub(crate) request: RangeRequest,
-    pub(crate) revision: i64,
-    pub(crate) now: i64,
-}
-
-impl Unread {
-    fn read(&self) -> RangeReply {
-        self.view.range_reply(&self.request, self.revision, self.now)
-    }
-}
-
-impl PartialEq for Unread {
-    fn eq(&self, other: &Unread) -> bool {
-        self.read() == other.read()
-    }
-}
-
-impl Eq for Unread {}
-
 /// The result of a range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeReply {
@@ -411,6 +387,8 @@ pub struct PutReply {
     pub revision: i64,
     /// The encoded previous pair, if requested and there was one.
     pub prev_kv: Option<Bytes>,
+    /// What `prev_kv` lacks until the reply is [read](OpReply::read).
+    pub holes: Holes,
 }
 
 /// The result of a deletion.
@@ -449,29 +427,6 @@ pub enum TxnOpReply {
     /// A deferred read of many keys; only from a store with
     /// [`Store::put_off_reads`](crate::Store::put_off_reads).
     Unread(Unread),
-}
-
-impl TxnReply {
-    /// Whether any read was deferred.
-    #[must_use]
-    pub fn is_unread(&self) -> bool {
-        self.responses.iter().any(|response| match response {
-            TxnOpReply::Unread(_) => true,
-            TxnOpReply::Txn(inner) => inner.is_unread(),
-            _ => false,
-        })
-    }
-
-    /// Executes the deferred reads on the state that they belong to.
-    pub fn read(&mut self) {
-        for response in &mut self.responses {
-            match response {
-                TxnOpReply::Unread(unread) => *response = TxnOpReply::Range(unread.read()),
-                TxnOpReply::Txn(inner) => inner.read(),
-                _ => {}
-            }
-        }
-    }
 }
 
 /// The result of an [`Op`].

@@ -3,6 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::arena::{Arena, At};
+use crate::holes::Copier;
 use crate::op::Content;
 use crate::record::{KeyValue, KvList, put_varint, varint_len};
 
@@ -17,18 +18,24 @@ pub struct Pairs {
     parts_bytes: usize,
     bytes: BytesMut,
     may_share: bool,
+    pub(crate) copier: Copier,
 }
 
 impl Pairs {
-    /// Gathers pairs behind what `bytes` holds, and shares the memory of long ones.
+    /// Gathers pairs behind what `bytes` holds, and shares the memory of long ones. Never waits for the disk.
     #[must_use]
     pub fn shared(bytes: BytesMut) -> Pairs {
-        Pairs { parts: Vec::new(), parts_bytes: 0, bytes, may_share: true }
+        Pairs { parts: Vec::new(), parts_bytes: 0, bytes, may_share: true, copier: Copier::default() }
     }
 
     /// Gathers pairs behind what `bytes` holds, in one piece.
-    pub(crate) fn copied(bytes: BytesMut) -> Pairs {
-        Pairs { may_share: false, ..Pairs::shared(bytes) }
+    pub(crate) fn copied(bytes: BytesMut, copier: Copier) -> Pairs {
+        Pairs { may_share: false, copier, ..Pairs::shared(bytes) }
+    }
+
+    /// The list of these `count` pairs, which were copied.
+    pub(crate) fn into_list(self, count: usize) -> KvList {
+        KvList::new(self.bytes, count, self.copier.finish())
     }
 
     /// The buffer after the last shared pair, to append other fields.
@@ -50,24 +57,29 @@ impl Pairs {
     pub(crate) fn put(&mut self, arena: &Arena, at: At, content: Content) {
         let (record, out) = (arena.record(at), &mut self.bytes);
         if content != Content::Full {
-            let bare = KeyValue { value: b"", ..record.pair() };
+            let bare = KeyValue { value: b"", ..record.stored() };
             out.put_u8(KvList::RANGE_KVS);
             put_varint(out, bare.encoded_len() as u64);
             return bare.encode(out);
         }
-        let is_long = self.may_share && record.kv.len() >= SHARED_BYTES_MIN;
-        let shared = if is_long { arena.shared_pair(at) } else { None };
-        out.reserve(if shared.is_some() { 0 } else { record.kv.len() } + 6);
+        let (length, mut after) = (record.pair_len(), &[][..]);
+        let shared = match record.inline() {
+            _ if !self.may_share || length < SHARED_BYTES_MIN => None,
+            Some(_) => arena.shared_pair(at),
+            None => self.copier.value(&record, &arena.values.find(record.rev())),
+        };
+        out.reserve(if shared.is_some() { 0 } else { length } + 6);
         out.put_u8(KvList::RANGE_KVS);
-        put_varint(out, record.kv.len() as u64);
-        match shared {
-            None => out.put_slice(record.kv),
-            Some(pair) => {
-                let before = out.split().freeze();
-                self.parts_bytes += before.len() + pair.len();
-                self.parts.extend([before, pair]);
-            }
+        put_varint(out, length as u64);
+        let Some(shared) = shared else { return self.copier.put(arena, &record, out) };
+        if record.inline().is_none() {
+            record.put_before_value(out);
+            after = record.after_value();
         }
+        let before = out.split().freeze();
+        out.put_slice(after);
+        self.parts_bytes += before.len() + shared.len();
+        self.parts.extend([before, shared]);
     }
 }
 
@@ -75,8 +87,8 @@ impl Pairs {
 pub(crate) fn pair_len(arena: &Arena, at: At, content: Content) -> usize {
     let record = arena.record(at);
     let length = match content {
-        Content::Full => record.kv.len(),
-        _ => KeyValue { value: b"", ..record.pair() }.encoded_len(),
+        Content::Full => record.pair_len(),
+        _ => KeyValue { value: b"", ..record.stored() }.encoded_len(),
     };
     1 + varint_len(length as u64) + length
 }

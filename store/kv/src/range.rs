@@ -11,14 +11,16 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use smallvec::SmallVec;
+use synod_values::Reader;
 
 use crate::arena::At;
 use crate::error::OpError;
+use crate::holes::Copier;
 use crate::index::Place;
 use crate::live::COUNTED_AT_ONCE;
 use crate::op::{Content, RangeReply, RangeRequest, SortOrder, SortTarget};
 use crate::pairs::{Pairs, pair_len};
-use crate::record::{KeyValue, KvList};
+use crate::record::KeyValue;
 use crate::view::View;
 
 /// The number of records that are prefetched: neighbouring keys' records are scattered in memory, and the cache
@@ -39,29 +41,30 @@ pub struct RangeSummary {
 }
 
 impl View {
-    /// Reads a range.
+    /// Reads a range; may wait for the disk.
     ///
     /// # Errors
-    /// If the revision cannot be read.
+    /// If the revision or a value cannot be read.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeReply, OpError> {
         let revision = self.resolve(request.revision)?;
-        Ok(self.range_reply(request, revision, self.revision))
+        self.range_reply(request, revision, self.revision, true)
     }
 
     /// Reads a range, and appends its pairs to `out` as field 2 of a RangeResponse.
     ///
     /// # Errors
-    /// If the revision cannot be read; nothing is appended then.
+    /// As [`View::range`]; what was appended is then incomplete.
     pub fn range_into(&self, request: &RangeRequest, out: &mut BytesMut) -> Result<RangeSummary, OpError> {
         let revision = self.resolve(request.revision)?;
-        let mut pairs = Pairs::copied(std::mem::take(out));
+        let mut pairs = Pairs::copied(std::mem::take(out), Copier::waiting(Reader::default()));
         let summary = self.range_as_of(request, revision, self.revision, usize::MAX, &mut pairs);
+        let summary = pairs.copier.check().and(summary);
         *out = pairs.into_parts().1;
-        Ok(summary.unwrap_or_default())
+        Ok(summary?.unwrap_or_default())
     }
 
-    /// As [`View::range_into`], but shares long pairs, and returns `None` if the result has several pairs and more
-    /// than `bytes_max` bytes; what was appended is then incomplete.
+    /// As [`View::range_into`], but shares long pairs, and returns `None` if it would have to wait for the disk, or if the
+    /// result has several pairs and more than `bytes_max` bytes; what was appended is then incomplete.
     ///
     /// # Errors
     /// If the revision cannot be read; nothing is appended then.
@@ -72,7 +75,16 @@ impl View {
         out: &mut Pairs,
     ) -> Result<Option<RangeSummary>, OpError> {
         let revision = self.resolve(request.revision)?;
-        Ok(self.range_as_of(request, revision, self.revision, bytes_max, out))
+        if self.sorts_from_disk(request) {
+            return Ok(None);
+        }
+        let summary = self.range_as_of(request, revision, self.revision, bytes_max, out)?;
+        Ok(summary.filter(|_| !out.copier.has_holes()))
+    }
+
+    /// Whether a range may have to wait for the disk before it knows the order of its pairs.
+    pub(crate) fn sorts_from_disk(&self, request: &RangeRequest) -> bool {
+        request.sort_target == SortTarget::Value && self.has_values_on_disk()
     }
 
     /// An estimate of the size of a range's pairs, without filters; 0 for a revision that cannot be read.
@@ -115,12 +127,27 @@ impl View {
         }
     }
 
-    /// Reads a range at a readable revision; `now` is the revision in the header.
-    pub(crate) fn range_reply(&self, request: &RangeRequest, revision: i64, now: i64) -> RangeReply {
-        let mut out = Pairs::copied(BytesMut::new());
-        let summary = self.range_as_of(request, revision, now, usize::MAX, &mut out).unwrap_or_default();
-        let kvs = KvList::new(out.into_parts().1, summary.pairs);
-        RangeReply { revision: now, kvs, more: summary.more, count: summary.count }
+    /// Reads a range at a readable revision; `now` is the revision in the header. Unless it `waits` for the disk, the
+    /// reply may be [unread](crate::op::OpReply::is_unread).
+    pub(crate) fn range_reply(
+        &self,
+        request: &RangeRequest,
+        revision: i64,
+        now: i64,
+        waits: bool,
+    ) -> Result<RangeReply, OpError> {
+        let copier = if waits { Copier::waiting(Reader::default()) } else { Copier::default() };
+        let mut out = Pairs::copied(BytesMut::new(), copier);
+        let summary = self.range_as_of(request, revision, now, usize::MAX, &mut out)?.unwrap_or_default();
+        if waits {
+            out.copier.check()?;
+        }
+        Ok(RangeReply {
+            revision: now,
+            kvs: out.into_list(summary.pairs),
+            more: summary.more,
+            count: summary.count,
+        })
     }
 
     fn range_as_of(
@@ -130,7 +157,7 @@ impl View {
         now: i64,
         bytes_max: usize,
         out: &mut Pairs,
-    ) -> Option<RangeSummary> {
+    ) -> Result<Option<RangeSummary>, OpError> {
         let mut summary = RangeSummary { revision: now, ..RangeSummary::default() };
         if request.range_end.is_empty() && request.content == Content::Full && !request.filters_revisions() {
             // One key: the most frequent read.
@@ -140,18 +167,18 @@ impl View {
                 summary.pairs = 1;
                 summary.count = 1;
             }
-            return Some(summary);
+            return Ok(Some(summary));
         }
         let start = out.len();
         let (from, to) = self.span(&request.key, &request.range_end);
         let count = |view: &View| view.count(from, to, revision) as i64;
         if request.content == Content::CountOnly {
             summary.count = count(self);
-            return Some(summary);
+            return Ok(Some(summary));
         }
         let limit = usize::try_from(request.limit).unwrap_or(0);
         if request.sorts() || request.filters_revisions() {
-            let (mut chosen, all) = self.choose(request, from, to, revision);
+            let (mut chosen, all) = self.choose(request, from, to, revision)?;
             summary.count = all as i64;
             summary.more = limit > 0 && chosen.len() > limit;
             if summary.more {
@@ -160,11 +187,11 @@ impl View {
             summary.pairs = chosen.len();
             for at in chosen {
                 if out.len() - start > bytes_max {
-                    return None;
+                    return Ok(None);
                 }
                 out.put(&self.arena, at, request.content);
             }
-            return Some(summary);
+            return Ok(Some(summary));
         }
         let mut found = self.live_between(from, to, revision).map(|(_, at)| at);
         let mut ahead = SmallVec::<[At; AHEAD]>::new();
@@ -175,7 +202,7 @@ impl View {
             self.arena.touch(ahead.iter().copied());
             for at in &ahead {
                 if out.len() - start > bytes_max {
-                    return None;
+                    return Ok(None);
                 }
                 out.put(&self.arena, *at, request.content);
             }
@@ -187,16 +214,22 @@ impl View {
         }
         summary.more = left == 0 && found.next().is_some();
         summary.count = if summary.more { count(self) } else { summary.pairs as i64 };
-        Some(summary)
+        Ok(Some(summary))
     }
 
     /// The versions that pass the filters, sorted; and the number of keys before filtering.
-    fn choose(&self, request: &RangeRequest, from: Place, to: Place, revision: i64) -> (Vec<At>, usize) {
+    fn choose(
+        &self,
+        request: &RangeRequest,
+        from: Place,
+        to: Place,
+        revision: i64,
+    ) -> Result<(Vec<At>, usize), OpError> {
         let mut all = 0;
         let mut chosen = Vec::new();
         for (_, at) in self.live_between(from, to, revision) {
             all += 1;
-            if !request.filters_revisions() || passes(request, &self.arena.record(at).pair()) {
+            if !request.filters_revisions() || passes(request, &self.arena.record(at).numbers()) {
                 chosen.push(at);
             }
         }
@@ -205,15 +238,11 @@ impl View {
                 if request.sort_order == SortOrder::Descend {
                     chosen.reverse();
                 }
-                return (chosen, all);
+                return Ok((chosen, all));
             }
             SortTarget::Value => {
-                let value = |at: &At| self.arena.record(*at).pair().value;
-                match request.sort_order {
-                    SortOrder::Descend => chosen.sort_by(|a, b| value(b).cmp(value(a))),
-                    _ => chosen.sort_by(|a, b| value(a).cmp(value(b))),
-                }
-                return (chosen, all);
+                crate::by_value::sort(&self.arena, &mut chosen, request.sort_order == SortOrder::Descend)?;
+                return Ok((chosen, all));
             }
             SortTarget::Version => |pair| pair.version,
             SortTarget::Create => |pair| pair.create,
@@ -221,11 +250,11 @@ impl View {
         };
         match request.sort_order {
             SortOrder::Descend => {
-                chosen.sort_by_cached_key(|at| Reverse(number(&self.arena.record(*at).pair())))
+                chosen.sort_by_cached_key(|at| Reverse(number(&self.arena.record(*at).numbers())))
             }
-            _ => chosen.sort_by_cached_key(|at| number(&self.arena.record(*at).pair())),
+            _ => chosen.sort_by_cached_key(|at| number(&self.arena.record(*at).numbers())),
         }
-        (chosen, all)
+        Ok((chosen, all))
     }
 }
 
@@ -274,7 +303,7 @@ impl RangeCursor {
         let (source, found, count) = if request.content == Content::CountOnly {
             (Source::Walk { next: to, to }, 0, view.count(from, to, revision))
         } else if request.sorts() || request.filters_revisions() {
-            let (list, count) = view.choose(request, from, to, revision);
+            let (list, count) = view.choose(request, from, to, revision)?;
             let found = list.len();
             (Source::Chosen { list: Arc::new(list), next: 0 }, found, count)
         } else {
@@ -321,17 +350,21 @@ impl RangeCursor {
     }
 
     /// Appends further pairs to `out`: at most `pairs_max`, and none after at least `bytes_max` bytes were
-    /// added. Returns the number of pairs.
-    pub fn read(&mut self, pairs_max: usize, bytes_max: usize, out: &mut BytesMut) -> usize {
-        let start = out.len();
-        let (mut written, mut pairs) = (Pairs::copied(std::mem::take(out)), 0);
+    /// added. Returns the number of pairs. May wait for the disk.
+    ///
+    /// # Errors
+    /// If a value cannot be read; `out` must not be sent then.
+    pub fn read(&mut self, pairs_max: usize, bytes_max: usize, out: &mut BytesMut) -> Result<usize, OpError> {
+        let (start, mut pairs) = (out.len(), 0);
+        let mut written = Pairs::copied(std::mem::take(out), Copier::waiting(Reader::default()));
         while pairs < pairs_max && written.len() - start < bytes_max {
             let Some(at) = self.next() else { break };
             written.put(&self.view.arena, at, self.content);
+            written.copier.check()?;
             pairs += 1;
         }
         *out = written.into_parts().1;
-        pairs
+        Ok(pairs)
     }
 
     fn next(&mut self) -> Option<At> {

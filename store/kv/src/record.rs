@@ -9,11 +9,14 @@ use std::sync::{Arc, LazyLock};
 use bytes::{BufMut, Bytes, BytesMut};
 pub use synod_core::wire::put_u64 as put_varint;
 
+use crate::error::OpError;
+use crate::holes::Holes;
+
 const TAG_KEY: u8 = 0x0a;
 const TAG_CREATE: u8 = 0x10;
 const TAG_MOD: u8 = 0x18;
 const TAG_VERSION: u8 = 0x20;
-const TAG_VALUE: u8 = 0x2a;
+pub(crate) const TAG_VALUE: u8 = 0x2a;
 const TAG_LEASE: u8 = 0x30;
 
 /// A decoded pair; it borrows from its encoding.
@@ -150,23 +153,17 @@ impl<'a> KeyValue<'a> {
     }
 }
 
-/// Appends a pair as an element of a repeated field, optionally without its value.
-pub(crate) fn put_element(out: &mut impl BufMut, tag: u8, encoded: &[u8]) {
-    out.put_u8(tag);
-    put_varint(out, encoded.len() as u64);
-    out.put_slice(encoded);
-}
-
 /// Encoded pairs, each an element of a repeated field, which can be appended to a reply without a change.
 #[derive(Clone, Debug, Default)]
 pub struct KvList {
     bytes: Bytes,
     /// Replaces `bytes` in a long list, which is encoded by the first thread that reads it.
-    deferred: Option<Arc<LazyLock<Bytes, Encoder>>>,
+    deferred: Option<Arc<LazyLock<KvList, Encoder>>>,
+    holes: Holes,
     count: usize,
 }
 
-type Encoder = Box<dyn FnOnce() -> Bytes + Send>;
+type Encoder = Box<dyn FnOnce() -> KvList + Send>;
 
 impl PartialEq for KvList {
     fn eq(&self, other: &KvList) -> bool {
@@ -182,14 +179,27 @@ impl KvList {
     /// Field 3: the earlier pairs of a DeleteRangeResponse.
     pub const DELETE_PREV_KVS: u8 = 0x1a;
 
-    pub(crate) fn new(bytes: BytesMut, count: usize) -> KvList {
-        KvList { bytes: bytes.freeze(), deferred: None, count }
+    pub(crate) fn new(bytes: BytesMut, count: usize, holes: Holes) -> KvList {
+        KvList { bytes: bytes.freeze(), deferred: None, holes, count }
     }
 
     /// A list of `count` pairs that is encoded when it is first read.
-    pub(crate) fn deferred(count: usize, encode: impl FnOnce() -> Bytes + Send + 'static) -> KvList {
+    pub(crate) fn deferred(count: usize, encode: impl FnOnce() -> KvList + Send + 'static) -> KvList {
         let encode: Encoder = Box::new(encode);
-        KvList { bytes: Bytes::new(), deferred: Some(Arc::new(LazyLock::new(encode))), count }
+        KvList { deferred: Some(Arc::new(LazyLock::new(encode))), count, ..KvList::default() }
+    }
+
+    /// Whether [`KvList::read`] has work to do.
+    pub(crate) fn is_unread(&self) -> bool {
+        self.deferred.is_some() || !self.holes.is_empty()
+    }
+
+    /// Completes the list; may wait for the disk.
+    pub(crate) fn read(&mut self) -> Result<(), OpError> {
+        if let Some(deferred) = self.deferred.take() {
+            *self = KvList::clone(&deferred);
+        }
+        self.holes.fill(&mut self.bytes)
     }
 
     /// Checks a list from another replica: it must have `count` elements with this field tag, and nothing else.
@@ -202,13 +212,18 @@ impl KvList {
             rest = &rest[1..];
             KeyValue::parse(take_slice(&mut rest)?)?;
         }
-        rest.is_empty().then_some(KvList { bytes, deferred: None, count })
+        rest.is_empty().then_some(KvList { bytes, count, ..KvList::default() })
     }
 
     /// The elements with their field tags, to be appended to a message. For a large deletion the first call encodes them.
+    ///
+    /// # Panics
+    /// If values are missing: see [`OpReply::read`](crate::op::OpReply::read).
     #[must_use]
     pub fn fields(&self) -> &Bytes {
-        self.deferred.as_deref().map_or(&self.bytes, LazyLock::force)
+        let list = self.deferred.as_deref().map_or(self, LazyLock::force);
+        assert!(list.holes.is_empty(), "the reply was not read");
+        &list.bytes
     }
 
     /// How many pairs.

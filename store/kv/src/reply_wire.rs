@@ -92,7 +92,7 @@ fn encode_put(reply: &PutReply, out: &mut BytesMut) {
 fn decode_put(from: &mut Reader) -> Result<PutReply, WireError> {
     let revision = i64_from(from, "revision")?;
     let prev_kv = if from.flag("pair")? { Some(from.bytes("pair")?) } else { None };
-    Ok(PutReply { revision, prev_kv })
+    Ok(PutReply { revision, prev_kv, ..PutReply::default() })
 }
 
 fn encode_delete(reply: &DeleteReply, out: &mut BytesMut) {

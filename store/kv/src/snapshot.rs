@@ -19,22 +19,26 @@
 //! quota. A store that has ever had users has format 4: the same, with an empty table if there were no such
 //! requests, and then users and roles, with their length. A mark is a clock and an origin. Numbers are varints;
 //! the attributes carry their length. The input is not trusted: lengths and counts are bounded by the bytes
-//! that are there, and every invariant of the store is checked.
+//! that are there, and every invariant of the store is checked. Format 5 is in [`linked`](crate::linked).
 //!
 //! (tidy: long because what is written and how it is read back stand side by side, and are read as one.)
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use synod_core::wire::Reader;
 use synod_core::{Frozen, Index, NodeId, SnapshotRef, Wire};
+use synod_values::{Files, Table};
 
 use crate::arena::{Accounts, Arena, At, Record, Rev};
 use crate::auth::{Auth, AuthState};
+use crate::holes::Copier;
 use crate::kept::Kept;
 use crate::lease::{Lease, Leases};
+use crate::linked::TRAILER_BYTES;
 use crate::marks::{Convergent, Mark, Swept};
 use crate::mutants::Mutant;
 use crate::mvcc::Mvcc;
@@ -46,7 +50,7 @@ use crate::record::put_varint;
 use crate::slot::{Slot, Version};
 use crate::view::View;
 
-const MAGIC: &[u8; 4] = b"SYKV";
+pub(crate) const MAGIC: &[u8; 4] = b"SYKV";
 
 /// The format of a store with a total order.
 const FORMAT: u8 = 1;
@@ -60,6 +64,9 @@ const FORMAT_WISHES: u8 = 3;
 /// The form of a store with a total order that has users: see `auth`.
 const FORMAT_AUTH: u8 = 4;
 
+/// The format that names the files of long values, around one of the others.
+pub(crate) const FORMAT_LINKED: u8 = 5;
+
 /// The size of the write buffer.
 const WRITE_BYTES: usize = 64 << 10;
 
@@ -67,7 +74,7 @@ const WRITE_BYTES: usize = 64 << 10;
 const READ_BYTES: usize = 256 << 10;
 
 /// The CRC-32C at the end.
-const CHECKSUM_BYTES: usize = 4;
+pub(crate) const CHECKSUM_BYTES: usize = 4;
 
 /// The number of keys that are read ahead: see `read_keys`.
 const KEYS_AHEAD: usize = 64;
@@ -110,6 +117,10 @@ pub struct State {
     pub(crate) applied: Index,
     pub(crate) clients: Clients,
     pub(crate) auth: AuthState,
+    /// Whether the snapshot holds many values that a linked one would only name.
+    pub(crate) can_be_linked: bool,
+    /// The length and the checksum of the snapshot.
+    pub(crate) origin: (u64, u32),
     pub(crate) convergent: Option<Convergent>,
 }
 
@@ -117,9 +128,15 @@ struct Writer<'a> {
     out: &'a mut dyn io::Write,
     buffer: BytesMut,
     crc: u32,
+    /// The number of bytes before those in `buffer`.
+    flushed: u64,
 }
 
 impl Writer<'_> {
+    fn offset(&self) -> u64 {
+        self.flushed + self.buffer.len() as u64
+    }
+
     fn number(&mut self, value: u64) -> io::Result<()> {
         put_varint(&mut self.buffer, value);
         self.flush_if(WRITE_BYTES)
@@ -132,6 +149,7 @@ impl Writer<'_> {
         }
         self.flush_if(1)?;
         self.crc = crc32c::crc32c_append(self.crc, bytes);
+        self.flushed += bytes.len() as u64;
         self.out.write_all(bytes)
     }
 
@@ -147,6 +165,7 @@ impl Writer<'_> {
         }
         self.crc = crc32c::crc32c_append(self.crc, &self.buffer);
         self.out.write_all(&self.buffer)?;
+        self.flushed += self.buffer.len() as u64;
         self.buffer.clear();
         Ok(())
     }
@@ -154,7 +173,24 @@ impl Writer<'_> {
 
 impl Frozen for FrozenStore {
     fn write_to(self, out: &mut dyn io::Write) -> io::Result<()> {
-        let mut to = Writer { out, buffer: BytesMut::new(), crc: 0 };
+        self.write(None, out)
+    }
+
+    fn save(self, at: Index, out: &mut dyn io::Write) -> io::Result<()> {
+        self.write(self.view.arena.values.table_for(at), out)
+    }
+}
+
+impl FrozenStore {
+    /// Writes the state: with a table, without the values up to that revision.
+    fn write(&self, linked: Option<(Table, Rev)>, out: &mut dyn io::Write) -> io::Result<()> {
+        let mut to = Writer { out, buffer: BytesMut::new(), crc: 0, flushed: 0 };
+        if let Some((table, _)) = &linked {
+            to.bytes(MAGIC)?;
+            to.bytes(&[FORMAT_LINKED])?;
+            to.part(&table.0)?;
+        }
+        let start = to.offset();
         to.bytes(MAGIC)?;
         to.bytes(&[match &self.convergent {
             Some(_) => FORMAT_CONVERGENT,
@@ -191,15 +227,18 @@ impl Frozen for FrozenStore {
                 to.number(*number as u64)?;
             }
         }
-        self.write_versions(&mut to)?;
+        let (records, left_out) = self.write_versions(&mut to, linked.as_ref().map(|(_, sealed)| *sealed))?;
+        if linked.is_some() {
+            let whole = to.offset() - start + left_out + CHECKSUM_BYTES as u64;
+            to.bytes([records.start, records.end, whole].map(u64::to_le_bytes).as_flattened())?;
+        }
         to.flush_if(0)?;
         let crc = to.crc.to_le_bytes();
         to.out.write_all(&crc)
     }
-}
 
-impl FrozenStore {
-    fn write_versions(&self, to: &mut Writer<'_>) -> io::Result<()> {
+    /// Writes records and keys, with stubs up to `sealed`. Returns where the records are, and the bytes that stubs saved.
+    fn write_versions(&self, to: &mut Writer<'_>, sealed: Option<Rev>) -> io::Result<(Range<u64>, u64)> {
         let view = self.view.completed();
         let View { arena, index, compacted, .. } = &*view;
         let holds = Mutant::SnapshotHoldsCompacted.is_on();
@@ -213,13 +252,26 @@ impl FrozenStore {
         let versions = keys().inspect(|_| count += 1).flat_map(|(slot, doomed)| slot.versions().skip(doomed));
         let kept = Kept::of(arena, versions);
         to.number(kept.count() as u64)?;
-        kept.runs().try_for_each(|run| to.bytes(run))?;
+        let (start, mut left_out) = (to.offset(), 0);
+        let mut copier = Copier::waiting(synod_values::Reader::passing());
+        for (record, raw) in kept.records() {
+            if record.inline().is_some() {
+                to.bytes(raw)?;
+            } else if Some(record.rev()) <= sealed {
+                left_out += (record.whole_len() - raw.len()) as u64;
+                to.bytes(raw)?;
+            } else {
+                arena.put_whole_record(&record, &mut copier, &mut to.buffer).map_err(io::Error::other)?;
+                to.flush_if(WRITE_BYTES)?;
+            }
+        }
+        let records = start..to.offset();
         to.number(count)?;
         for (slot, doomed) in keys() {
             to.number((slot.len() - doomed) as u64)?;
             slot.versions().skip(doomed).try_for_each(|at| to.number(kept.number(at) as u64))?;
         }
-        Ok(())
+        Ok((records, left_out))
     }
 }
 
@@ -365,6 +417,14 @@ impl Source<'_> {
         self.number(what).map(|number| number as i64)
     }
 
+    /// The magic and the format.
+    fn format(&mut self) -> io::Result<u8> {
+        if self.take(MAGIC.len())? != MAGIC {
+            return Err(bad("not a store snapshot"));
+        }
+        Ok(self.take(1)?[0])
+    }
+
     /// A whole record.
     fn record(&mut self) -> io::Result<&[u8]> {
         if self.here().len() < Record::HEADER_BYTES_MAX {
@@ -388,19 +448,21 @@ impl Source<'_> {
 }
 
 impl State {
-    /// Reads a whole snapshot.
+    /// Reads a whole snapshot. Long values go to `files`, where those of a linked snapshot are already.
     ///
     /// # Errors
     /// If it cannot be read, or was not written by a store: every field is checked.
-    pub fn read(snapshot: &SnapshotRef) -> io::Result<State> {
+    pub fn read(snapshot: &SnapshotRef, files: Option<&Arc<Files>>) -> io::Result<State> {
         if snapshot.bytes < (MAGIC.len() + 1 + CHECKSUM_BYTES) as u64 {
             return Err(bad("too short"));
         }
         let mut from = Source { snapshot, fetched: 0, crc: 0, buffer: Vec::new(), next: 0 };
-        if from.take(MAGIC.len())? != MAGIC {
-            return Err(bad("not a store snapshot"));
+        let (mut format, mut arena, mut sealed) = (from.format()?, Arena::new(files.cloned()), None);
+        if format == FORMAT_LINKED {
+            let files = files.ok_or_else(|| bad("its values are in the files of another member"))?;
+            let (values, last) = Table(from.part("its table")?).open(files)?;
+            (format, arena.values, sealed) = (from.format()?, values, Some(last));
         }
-        let format = from.take(1)?[0];
         if ![FORMAT, FORMAT_CONVERGENT, FORMAT_WISHES, FORMAT_AUTH].contains(&format) {
             return Err(bad("written in a format that this version does not know"));
         }
@@ -447,14 +509,15 @@ impl State {
             let (ttl, remaining) = (from.signed("lease length")?, from.signed("lease remaining")?);
             leases.insert(id, Lease { ttl, remaining, ..Lease::default() });
         }
-        let mut view = View { revision, compacted, ..View::empty() };
-        let (mut found, sum) = read_records(&mut from, &mut view)?;
+        let mut view = View { arena, revision, compacted, ..View::empty() };
+        let (mut found, sum) = read_records(&mut from, &mut view, sealed)?;
         if Mutant::RevisionOfPairs.is_on() {
             let pairs = view.arena.history(0).filter(|(_, record)| !record.tombstone);
             view.revision = pairs.map(|(_, record)| record.main()).max().unwrap_or(1);
         }
         read_keys(&mut from, &mut view, &mut found, &mut leases)?;
         drop(found);
+        from.take(if sealed.is_some() { TRAILER_BYTES } else { 0 })?;
         if from.remaining() > 0 {
             return Err(bad("trailing bytes"));
         }
@@ -463,8 +526,31 @@ impl State {
         if u32::from_le_bytes(crc) != from.crc {
             return Err(bad("the checksum differs"));
         }
-        let mvcc = Mvcc::of(view, sum);
-        Ok(State { mvcc, leases, alarms, members, quota, applied, clients, auth, convergent })
+        let can_be_linked =
+            sealed.is_none() && view.arena.values.has_runs() && files.is_some_and(|it| it.are_linked());
+        let (mvcc, origin) = (Mvcc::of(view, sum), (snapshot.bytes, from.crc));
+        Ok(State {
+            mvcc,
+            leases,
+            alarms,
+            members,
+            quota,
+            applied,
+            clients,
+            auth,
+            can_be_linked,
+            origin,
+            convergent,
+        })
+    }
+
+    /// Whether it was read from the same bytes as this snapshot has.
+    #[must_use]
+    pub fn is_of(&self, snapshot: &SnapshotRef) -> bool {
+        let (bytes, crc) = self.origin;
+        let is_same = |found: Bytes| found[..] == crc.to_le_bytes();
+        bytes == snapshot.bytes
+            && snapshot.read(bytes - CHECKSUM_BYTES as u64, CHECKSUM_BYTES).is_ok_and(is_same)
     }
 }
 
@@ -479,8 +565,12 @@ const LEASED: u8 = 1;
 /// A key refers to it.
 const TAKEN: u8 = 2;
 
-/// Reads the records into the arena, and sums up their sizes and digests.
-fn read_records(from: &mut Source<'_>, view: &mut View) -> io::Result<(Vec<SnapshotRecord>, Accounts)> {
+/// Reads the records into the arena, and sums up their sizes and digests. The files have the values up to `sealed`.
+fn read_records(
+    from: &mut Source<'_>,
+    view: &mut View,
+    sealed: Option<Rev>,
+) -> io::Result<(Vec<SnapshotRecord>, Accounts)> {
     let mut found = Vec::new();
     let mut sum = Accounts::default();
     let mut last = Rev::default();
@@ -497,7 +587,12 @@ fn read_records(from: &mut Source<'_>, view: &mut View) -> io::Result<(Vec<Snaps
         sum.size += accounts.size;
         sum.digest = sum.digest.wrapping_add(accounts.digest);
         let state = if pair.lease != 0 { LEASED } else { 0 };
-        found.push(SnapshotRecord { at: view.arena.append_raw(rev, record.tombstone, raw), state });
+        let at = match Some(rev) > sealed {
+            true if record.inline().is_none() => return Err(bad("a record without its value")),
+            true if view.arena.values.takes(pair.value.len()) => view.arena.append(rev, false, &pair).0,
+            _ => view.arena.append_raw(rev, record.tombstone, raw),
+        };
+        found.push(SnapshotRecord { at, state });
     }
     Ok((found, sum))
 }

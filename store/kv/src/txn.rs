@@ -5,24 +5,29 @@
 //! operations run, in order, and cannot fail any more. Both decisions depend on replicated state alone, so
 //! every replica decides alike, with or without a client that waits. Replicas without one skip the
 //! transaction's reads.
+//!
+//! Only two things wait for the disk here, both before the first write: a compare of a long value, and a put that keeps
+//! one. Replies do not: see `unread`.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use synod_core::Audience;
+use synod_values::Reader;
 
-use crate::arena::{At, Rev};
+use crate::arena::{At, Record, Rev};
 use crate::error::OpError;
+use crate::holes::Copier;
 use crate::interval::Interval;
 use crate::leaf::Leaf;
 use crate::lease::Leases;
 use crate::mvcc::{Change, Mvcc};
 use crate::op::{
-    Compare, CompareResult, CompareTarget, DeleteRange, DeleteReply, Put, PutReply, RangeReply, RangeRequest,
-    Txn, TxnOp, TxnOpReply, TxnReply, Unread,
+    Compare, CompareResult, CompareTarget, DeleteRange, DeleteReply, Put, PutReply, RangeRequest, Txn, TxnOp,
+    TxnOpReply, TxnReply, Unread,
 };
-use crate::record::{KeyValue, KvList, put_element};
+use crate::record::{KeyValue, KvList, put_varint};
 use crate::view::{NO_END, View};
 use crate::weight::Weight;
 
@@ -73,19 +78,48 @@ impl Txn {
 pub(crate) struct Path(Vec<bool>);
 
 /// Decides the branches of a transaction.
-pub(crate) fn decide(view: &View, txn: &Txn) -> Path {
-    fn walk(view: &View, txn: &Txn, path: &mut Path) {
-        let holds = txn.compare.iter().all(|compare| compare_holds(view, compare));
+pub(crate) fn decide(view: &View, txn: &Txn) -> Result<Path, OpError> {
+    fn walk(view: &View, txn: &Txn, path: &mut Path) -> Result<(), OpError> {
+        let holds = all_hold(view, &txn.compare)?;
         path.0.push(holds);
         for op in txn.branch(holds) {
             if let TxnOp::Txn(inner) = op {
-                walk(view, inner, path);
+                walk(view, inner, path)?;
             }
         }
+        Ok(())
     }
     let mut path = Path::default();
-    walk(view, txn, &mut path);
-    path
+    walk(view, txn, &mut path)?;
+    Ok(path)
+}
+
+/// The values that the puts on a checked path keep (`ignore_value`), in execution order.
+pub(crate) fn kept_values(view: &View, txn: &Txn, path: &Path) -> Result<Vec<Bytes>, OpError> {
+    fn walk(
+        view: &View,
+        txn: &Txn,
+        branches: &mut impl Iterator<Item = bool>,
+        kept: &mut Vec<Bytes>,
+    ) -> Result<(), OpError> {
+        for op in txn.branch(branches.next().unwrap_or(false)) {
+            match op {
+                TxnOp::Put(put) => kept.extend(kept_value(view, put)?),
+                TxnOp::Txn(inner) => walk(view, inner, branches, kept)?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+    let mut kept = Vec::new();
+    walk(view, txn, &mut path.0.iter().copied(), &mut kept)?;
+    Ok(kept)
+}
+
+/// The value that a checked put keeps, if it does.
+pub(crate) fn kept_value(view: &View, put: &Put) -> Result<Option<Bytes>, OpError> {
+    let value = |before: Record<'_>| view.arena.with_value(&before, Bytes::copy_from_slice);
+    put.flags.ignore_value.then(|| view.live(&put.key).map_or(Ok(Bytes::new()), value)).transpose()
 }
 
 impl Txn {
@@ -94,20 +128,28 @@ impl Txn {
     }
 }
 
-fn compare_holds(view: &View, compare: &Compare) -> bool {
+fn all_hold(view: &View, compares: &[Compare]) -> Result<bool, OpError> {
+    for compare in compares {
+        if !compare_holds(view, compare)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn compare_holds(view: &View, compare: &Compare) -> Result<bool, OpError> {
     if compare.range_end.is_empty() {
-        let record = view.live(&compare.key);
-        return pair_satisfies(compare, record.map(|record| record.pair()));
+        return satisfies(view, compare, view.live(&compare.key));
     }
     let mut any = false;
     for at in view.live_sample(&compare.key, &compare.range_end, |leaf| leaf_satisfies(compare, leaf)) {
         any = true;
-        if !pair_satisfies(compare, Some(view.arena.record(at).pair())) {
-            return false;
+        if !satisfies(view, compare, Some(view.arena.record(at)))? {
+            return Ok(false);
         }
     }
     // A compare of an empty interval is evaluated as for a missing key.
-    any || pair_satisfies(compare, None)
+    Ok(any || satisfies(view, compare, None)?)
 }
 
 /// Whether the leaf's summary shows that all its keys satisfy a compare. So the usual guards of a large deletion, such
@@ -128,24 +170,30 @@ fn leaf_satisfies(compare: &Compare, leaf: &Leaf) -> bool {
     }
 }
 
-fn pair_satisfies(compare: &Compare, pair: Option<KeyValue<'_>>) -> bool {
-    let missing = pair.is_none();
-    let pair = pair.unwrap_or_default();
+fn satisfies(view: &View, compare: &Compare, record: Option<Record<'_>>) -> Result<bool, OpError> {
+    let pair = record.map(|record| record.stored()).unwrap_or_default();
+    let is_equality = matches!(compare.result, CompareResult::Equal | CompareResult::NotEqual);
     let order = match &compare.target {
         CompareTarget::Version(given) => pair.version.cmp(given),
         CompareTarget::Create(given) => pair.create.cmp(given),
         CompareTarget::Mod(given) => pair.modified.cmp(given),
         CompareTarget::Lease(given) => pair.lease.cmp(given),
-        CompareTarget::Value(_) if missing => return false,
-        CompareTarget::Value(given) => pair.value.cmp(&given[..]),
+        CompareTarget::Value(given) => match record {
+            None => return Ok(false),
+            // Another checksum means another value, which need not be read.
+            Some(record) if is_equality && record.inline().is_none() && !record.has_value(given) => {
+                Ordering::Less
+            }
+            Some(record) => view.arena.with_value(&record, |value| value.cmp(given))?,
+        },
     };
-    match compare.result {
+    Ok(match compare.result {
         CompareResult::Equal => order == Ordering::Equal,
         CompareResult::NotEqual => order != Ordering::Equal,
         CompareResult::Greater => order == Ordering::Greater,
         CompareResult::Less => order == Ordering::Less,
         CompareResult::Unknown => true,
-    }
+    })
 }
 
 /// Checks a single put: first the lease, then the key.
@@ -205,10 +253,15 @@ impl DeleteRange {
 }
 
 /// Encodes deleted versions for a DeleteRangeResponse.
-fn previous_pairs(view: &View, versions: impl Iterator<Item = At>) -> BytesMut {
-    let mut out = BytesMut::new();
-    versions.for_each(|at| put_element(&mut out, KvList::DELETE_PREV_KVS, view.arena.record(at).kv));
-    out
+fn previous_pairs(view: &View, versions: impl Iterator<Item = At>, mut copier: Copier) -> KvList {
+    let (mut out, mut count) = (BytesMut::new(), 0);
+    for record in versions.map(|at| view.arena.record(at)) {
+        out.put_u8(KvList::DELETE_PREV_KVS);
+        put_varint(&mut out, record.pair_len() as u64);
+        copier.put(&view.arena, &record, &mut out);
+        count += 1;
+    }
+    KvList::new(out, count, copier.finish())
 }
 
 /// A write in progress: all its changes get the same main revision.
@@ -225,6 +278,8 @@ pub(crate) struct Writer<'a> {
     puts_off: bool,
     /// The state for deferred reads, and the number of changes before it.
     frozen: Option<(usize, Arc<View>)>,
+    /// The values that the remaining puts keep.
+    kept: std::vec::IntoIter<Bytes>,
 }
 
 impl<'a> Writer<'a> {
@@ -236,7 +291,14 @@ impl<'a> Writer<'a> {
         audience: Audience,
     ) -> Writer<'a> {
         assert!(changes.is_empty(), "one write at a time");
-        Writer { mvcc, leases, changes, deferred: 0, keys_max, audience, puts_off: false, frozen: None }
+        let kept = Default::default();
+        Writer { mvcc, leases, changes, deferred: 0, keys_max, audience, puts_off: false, frozen: None, kept }
+    }
+
+    /// Takes the values that the puts of this write keep.
+    pub(crate) fn keeping(&mut self, kept: Vec<Bytes>) -> &mut Writer<'a> {
+        self.kept = kept.into_iter();
+        self
     }
 
     /// Defers reads of many keys, if `puts_off`.
@@ -255,10 +317,16 @@ impl<'a> Writer<'a> {
         view.live_span(&delete.key, &delete.range_end).map(|at| view.arena.record(at).key())
     }
 
-    /// Reads a range in the middle of this write.
-    pub(crate) fn range(&self, range: &RangeRequest) -> RangeReply {
-        let now = self.now();
-        self.mvcc.view.range_reply(range, now, now)
+    /// Reads a range in the middle of this write, or defers that.
+    pub(crate) fn range(&mut self, range: &RangeRequest) -> TxnOpReply {
+        let (view, now) = (&self.mvcc.view, self.now());
+        let revision = if range.revision > 0 { range.revision } else { now };
+        let is_long =
+            view.sorts_from_disk(range) || self.puts_off && view.breadth(range, READ_AT_ONCE) > READ_AT_ONCE;
+        match (!is_long).then(|| view.range_reply(range, revision, now, false)) {
+            Some(Ok(reply)) => TxnOpReply::Range(reply),
+            _ => TxnOpReply::Unread(Unread { view: self.freeze(), request: range.clone(), revision, now }),
+        }
     }
 
     /// The store's revision as the operations of this write see it.
@@ -280,30 +348,24 @@ impl<'a> Writer<'a> {
         prev_kv && self.audience == Audience::Client
     }
 
-    fn encoded(&self, at: At) -> &[u8] {
-        self.mvcc.view.arena.record(at).kv
-    }
-
     /// Sets a key; the put was checked before.
     pub(crate) fn put(&mut self, put: &Put) -> PutReply {
-        let mut kept = Bytes::new();
-        let mut pair = KeyValue { key: &put.key, value: &put.value, lease: put.lease, ..KeyValue::default() };
-        if put.must_exist()
+        let kept = put.flags.ignore_value.then(|| self.kept.next().expect("it was read with the check"));
+        let value = kept.as_ref().unwrap_or(&put.value);
+        let mut pair = KeyValue { key: &put.key, value, lease: put.lease, ..KeyValue::default() };
+        if put.flags.ignore_lease
             && let Some(before) = self.mvcc.view.live(&put.key)
         {
-            if put.flags.ignore_value {
-                kept = Bytes::copy_from_slice(before.pair().value);
-            }
-            if put.flags.ignore_lease {
-                pair.lease = before.pair().lease;
-            }
-        }
-        if put.flags.ignore_value {
-            pair.value = &kept;
+            pair.lease = before.lease();
         }
         let before = self.set(pair).filter(|_| self.wants(put.flags.prev_kv));
-        let prev_kv = before.map(|at| Bytes::copy_from_slice(self.encoded(at)));
-        PutReply { revision: self.next_revision(), prev_kv }
+        let (arena, mut copier) = (&self.mvcc.view.arena, Copier::default());
+        let prev_kv = before.map(|at| {
+            let mut pair = BytesMut::new();
+            copier.put(arena, &arena.record(at), &mut pair);
+            pair.freeze()
+        });
+        PutReply { revision: self.next_revision(), prev_kv, holes: copier.finish() }
     }
 
     /// Gives a key the value and the lease of `pair`; returns its previous version, if it existed.
@@ -355,7 +417,8 @@ impl<'a> Writer<'a> {
         if self.wants(delete.prev_kv) {
             let (view, delete) = (self.freeze(), delete.clone());
             prev_kvs = KvList::deferred(weight.keys, move || {
-                previous_pairs(&view, view.live_span(&delete.key, &delete.range_end)).freeze()
+                let copier = Copier::waiting(Reader::default());
+                previous_pairs(&view, view.live_span(&delete.key, &delete.range_end), copier)
             });
         }
         let keys = Interval::of(&delete.key, &delete.range_end);
@@ -383,7 +446,7 @@ impl<'a> Writer<'a> {
         let mut prev_kvs = KvList::default();
         if self.wants(prev_kv) {
             let before = gone.iter().map(|change| change.before.expect("a deletion has something before it"));
-            prev_kvs = KvList::new(previous_pairs(&self.mvcc.view, before), gone.len());
+            prev_kvs = previous_pairs(&self.mvcc.view, before, Copier::default());
         }
         DeleteReply { revision: self.now(), deleted: gone.len() as i64, prev_kvs }
     }
@@ -427,17 +490,7 @@ impl<'a> Writer<'a> {
                 TxnOp::Put(put) => TxnOpReply::Put(self.put(put)),
                 TxnOp::DeleteRange(delete) => TxnOpReply::DeleteRange(self.delete_range(delete)),
                 TxnOp::Txn(inner) => TxnOpReply::Txn(self.txn_level(inner, branches)),
-                TxnOp::Range(range) if listened => {
-                    let now = self.now();
-                    let revision = if range.revision > 0 { range.revision } else { now };
-                    match self.puts_off && self.mvcc.view.breadth(range, READ_AT_ONCE) > READ_AT_ONCE {
-                        true => {
-                            let (view, request) = (self.freeze(), range.clone());
-                            TxnOpReply::Unread(Unread { view, request, revision, now })
-                        }
-                        false => TxnOpReply::Range(self.mvcc.view.range_reply(range, revision, now)),
-                    }
-                }
+                TxnOp::Range(range) if listened => self.range(range),
                 TxnOp::Range(_) | TxnOp::Empty => continue,
             };
             if listened {
@@ -449,16 +502,35 @@ impl<'a> Writer<'a> {
 }
 
 impl View {
-    /// Runs a read-only transaction.
+    /// Runs a read-only transaction; may wait for the disk.
     ///
     /// # Errors
-    /// If a revision cannot be read; [`OpError::Malformed`] if it could write.
+    /// If a revision or a value cannot be read; [`OpError::Malformed`] if it could write.
     pub fn read_txn(&self, txn: &Txn) -> Result<TxnReply, OpError> {
-        let holds = txn.compare.iter().all(|compare| compare_holds(self, compare));
+        self.read_branch(txn, true)
+    }
+
+    /// As [`View::read_txn`]; `None` if it might have to wait for the disk.
+    ///
+    /// # Errors
+    /// As [`View::read_txn`].
+    pub fn read_txn_at_once(&self, txn: &Txn) -> Result<Option<TxnReply>, OpError> {
+        let compares_values =
+            txn.compare.iter().any(|compare| matches!(compare.target, CompareTarget::Value(_)));
+        let sorts = |op: &TxnOp| matches!(op, TxnOp::Range(range) if self.sorts_from_disk(range));
+        if compares_values && self.has_values_on_disk() || txn.success.iter().chain(&txn.failure).any(sorts) {
+            return Ok(None);
+        }
+        Ok(Some(self.read_branch(txn, false)?).filter(|reply| !reply.is_unread()))
+    }
+
+    fn read_branch(&self, txn: &Txn, waits: bool) -> Result<TxnReply, OpError> {
+        let holds = all_hold(self, &txn.compare)?;
         let mut responses = Vec::new();
         for op in txn.branch(holds) {
             let TxnOp::Range(range) = op else { return Err(OpError::Malformed) };
-            responses.push(TxnOpReply::Range(self.range(range)?));
+            let revision = self.resolve(range.revision)?;
+            responses.push(TxnOpReply::Range(self.range_reply(range, revision, self.revision, waits)?));
         }
         Ok(TxnReply { revision: self.revision, succeeded: holds, responses })
     }

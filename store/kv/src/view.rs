@@ -35,7 +35,7 @@ pub(crate) const NO_END: &[u8] = b"\0";
 impl View {
     pub(crate) fn empty() -> View {
         View {
-            arena: Arena::new(),
+            arena: Arena::new(None),
             index: Index::default(),
             deletions: VecDeque::new(),
             revision: REVISION_FIRST,
@@ -53,6 +53,12 @@ impl View {
     #[must_use]
     pub fn compacted(&self) -> i64 {
         self.compacted
+    }
+
+    /// Whether reading values may wait for the disk.
+    #[must_use]
+    pub fn has_values_on_disk(&self) -> bool {
+        self.arena.values.has_runs()
     }
 
     /// The revision that a request refers to; zero and below mean the current one.
@@ -91,7 +97,7 @@ impl View {
     /// below `compacted`.
     pub(crate) fn before(&self, record: &Record<'_>, compacted: i64) -> Option<Record<'_>> {
         let main = record.main();
-        if main - 1 < compacted || (!record.tombstone && record.pair().version == 1) {
+        if main - 1 < compacted || (!record.tombstone && record.numbers().version == 1) {
             return None;
         }
         self.live_at(record.key(), main - 1)

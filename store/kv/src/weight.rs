@@ -26,7 +26,7 @@ impl Weight {
         }
         Weight {
             keys: 1,
-            bytes: version_size(record.kv.len()),
+            bytes: version_size(record.pair_len()),
             tombstone_bytes: tombstone_size(record.key()),
         }
     }

@@ -216,7 +216,10 @@ fn check_range(store: &mut Store, model: &Model, request: &RangeRequest, draw: &
             assert_eq!(cursor.remaining_bytes(), whole.kvs.fields().len() as u64);
             let mut out = BytesMut::new();
             while !cursor.is_done() {
-                assert!(cursor.read(1 + draw.below(3) as usize, 1 + draw.below(100) as usize, &mut out) > 0);
+                assert!(
+                    cursor.read(1 + draw.below(3) as usize, 1 + draw.below(100) as usize, &mut out).unwrap()
+                        > 0
+                );
             }
             assert_eq!(out, whole.kvs.fields());
             let spans = store.view().breadth(request, usize::MAX);

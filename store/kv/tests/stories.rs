@@ -50,29 +50,6 @@ fn value(store: &Store, key: &str) -> Option<(String, i64)> {
     reply.kvs.iter().next().map(|pair| (String::from_utf8_lossy(pair.value).into_owned(), pair.lease))
 }
 
-/// Overwritten and deleted values count as superseded until they are compacted, also after a restore.
-#[test]
-fn superseded_bytes_end_with_their_compaction() {
-    let mut store = Store::new();
-    done(&mut store, Op::Put(put("a", "1")));
-    let one = store.size();
-    done(&mut store, Op::Put(put("b", "1")));
-    assert_eq!(store.superseded_bytes(), 0);
-    let overwritten = done(&mut store, Op::Put(put("a", "2")));
-    assert_eq!(store.superseded_bytes(), one);
-    done(&mut store, Op::DeleteRange(DeleteRange { key: "b".into(), ..DeleteRange::default() }));
-    assert_eq!(store.superseded_bytes(), store.size() - one);
-    let mut restored = Store::new();
-    let snapshot = SnapshotRef::in_memory(store.freeze().applied(), store.freeze().into_bytes().into());
-    restored.restore(&snapshot).expect("a snapshot");
-    assert_eq!(restored.superseded_bytes(), store.superseded_bytes());
-    done(&mut store, Op::Compact { revision: overwritten });
-    assert_eq!(store.superseded_bytes(), restored.superseded_bytes() - one);
-    let last = done(&mut store, Op::Put(put("c", "1")));
-    done(&mut store, Op::Compact { revision: last });
-    assert_eq!(store.superseded_bytes(), 0);
-}
-
 /// The first write of an empty store gets revision 2; an operation without a change gets no revision.
 #[test]
 fn revisions_count_writes() {

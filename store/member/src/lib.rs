@@ -23,6 +23,7 @@ mod folder;
 mod identity;
 mod layout;
 mod member;
+mod memory;
 #[cfg(feature = "mutants")]
 mod mutant;
 mod node;

@@ -22,7 +22,6 @@ use synod_kv::op::MemberAttributes;
 use synod_net::{Listener, PeerListener, PeerSecurity, TlsPort, listen, listen_unix};
 use synod_proxy::witness::signer::WitnessSigner;
 use synod_replica::{CompactionPolicy, Limits};
-use synod_wal::SnapshotFile;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
@@ -32,8 +31,10 @@ use crate::config::Settings;
 use crate::error::MemberError;
 use crate::folder::{FolderError, Membership};
 use crate::layout::{self, LayoutLock};
+use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::node::service::{StoreService, known_peers};
+use crate::node::space::{self, Sealer};
 use crate::node::{Handle, chores, corruption, joining};
 use crate::open::{Opened, open, options_of};
 use crate::protocol::{self, Job, Served};
@@ -149,7 +150,6 @@ fn limits_of(settings: &Settings, place: usize) -> Limits {
             .snapshots
             .bytes
             .unwrap_or(default.bytes_min + (place % 3) as u64 * SNAPSHOT_TURN_BYTES),
-        counts_superseded: !settings.snapshots.is_set,
         ..default
     };
     Limits { compaction, ..Limits::default() }
@@ -180,10 +180,10 @@ async fn serve<P: Served>(
         found = joining::find(settings, &security) => found?,
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
     };
-    let mut machine = SharedMachine::new(P::ORDER, membership.member);
-    // A thread decodes the snapshot while the log's records are read from disk.
-    let ahead = |snapshot: &SnapshotFile| machine.read_ahead(snapshot.to_ref());
-    let Opened { membership, mut log, recovery } = open(settings, membership, ahead)?;
+    let decoding = Decoding::default();
+    let Opened { membership, mut log, recovery, files } = open::<P>(settings, membership, &decoding)?;
+    let _sealer = Sealer::start(&settings.name, &files).map_err(MemberError::Start)?;
+    let machine = SharedMachine::new(P::ORDER, membership.member, files.clone(), decoding.clone());
     drop(lock);
     tracing::info!(
         name = settings.name,
@@ -237,6 +237,8 @@ async fn serve<P: Served>(
         limits,
         ..engine::Settings::timed(timing.heartbeat, timing.election_timeout)
     };
+    // Other protocols check or merge a peer's snapshot, and may not restore it.
+    let adopts_snapshots = P::HAS_ONE_ORDER && P::PEERS_ARE_HONEST;
     let pages = node.clone();
     let parts = Parts::<P, _> {
         name: settings.name.clone(),
@@ -260,7 +262,7 @@ async fn serve<P: Served>(
         ],
         found,
         machine,
-        service: StoreService::new(node.0.clone(), membership),
+        service: StoreService::new(node.0.clone(), membership, adopts_snapshots.then(|| decoding.clone())),
         slow_apply: settings.observing.slow_apply,
     };
     let mut turning = tokio::spawn(node.engine().start(parts)?);
@@ -277,6 +279,7 @@ async fn serve<P: Served>(
     let tracer = tracer.map(Arc::new);
     let mut serving = serve_clients(settings, &node, &checked, tracer.clone(), clients, http, metrics);
     let mut chores = start_chores(settings, &node, port, ready);
+    chores.spawn(space::give_back(node.clone(), files, decoding));
     chores.spawn(corruption::watch(node.clone(), settings.upkeep.corruption, security.clone()));
 
     let told = async { drop(stopped.wait_for(|stop| *stop).await) };

@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use synod_core::{Members, Time};
+use synod_kv::linked;
+use synod_kv::values::{Files, Options};
 use synod_wal::{Identity, Log, LogOptions, RealDisk, Recovery, SnapshotFile};
 
 use crate::config::Settings;
 use crate::error::MemberError;
-use crate::folder::Membership;
+use crate::folder::{FolderError, Membership};
 use crate::layout::{self, log_move};
+use crate::node::decoding::Decoding;
 use crate::protocol::{OptionSources, Served};
 use crate::restore::FIRST;
 use synod::engine::AppliedFile;
@@ -19,16 +22,17 @@ pub(crate) struct Opened {
     pub(crate) membership: Membership,
     pub(crate) log: Log,
     pub(crate) recovery: Recovery,
+    pub(crate) files: Arc<Files>,
 }
 
-/// Opens the data folder. `ahead` gets the snapshot before the log's records are read.
+/// Opens the data folder. `decoding` begins with the snapshot before the log's records are read.
 ///
 /// # Errors
 /// If the folder cannot be used, or its log is damaged or missing.
-pub(crate) fn open(
+pub(crate) fn open<P: Served>(
     settings: &Settings,
     mut membership: Membership,
-    ahead: impl FnOnce(&SnapshotFile),
+    decoding: &Decoding,
 ) -> Result<Opened, MemberError> {
     let paths = &membership.paths;
     paths.create()?;
@@ -46,7 +50,18 @@ pub(crate) fn open(
     let identity = Identity { cluster: membership.cluster, node: membership.member };
     let options =
         LogOptions { synced_before: AppliedFile::synced_before(&paths.state), ..LogOptions::default() };
-    let (log, recovery) = Log::open_ahead(Arc::new(disk), identity, options, ahead)?;
+    let unreadable =
+        |source| FolderError::Io { path: paths.state.clone(), action: "opening the values in", source };
+    // Where peers may lie, members compare their snapshots byte for byte.
+    let (cache_bytes, are_linked) = (settings.upkeep.cache_bytes, P::PEERS_ARE_HONEST);
+    let disk = Arc::new(disk);
+    let files = Files::open(disk.clone(), Options { cache_bytes, are_linked, ..Options::default() })
+        .map_err(unreadable)?;
+    let ahead = |snapshot: &SnapshotFile| decoding.begin(snapshot.to_ref(), Some(files.clone()));
+    let (log, recovery) = Log::open_ahead(disk, identity, options, ahead)?;
+    if let Some(snapshot) = &recovery.snapshot {
+        linked::announce(&snapshot.to_ref(), &files).map_err(unreadable)?;
+    }
     for warning in &recovery.warnings {
         tracing::warn!("{warning}");
     }
@@ -68,7 +83,7 @@ pub(crate) fn open(
         return Err(layout::mixed(&membership.paths.state).into());
     }
     membership.save()?;
-    Ok(Opened { membership, log, recovery })
+    Ok(Opened { membership, log, recovery, files })
 }
 
 /// The protocol's options; `now` is the current time of the replica.

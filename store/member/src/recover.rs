@@ -17,6 +17,7 @@ use synod_etcd_files::image;
 use synod_front::values::Address;
 use synod_kv::op::Reply;
 use synod_kv::snapshot::FrozenStore;
+use synod_kv::values::{Files, Options};
 use synod_net::PeerSecurity;
 use synod_replica::{CompactionPolicy, Io, Limits, Opening, Packet, Piece, Replica, World};
 use synod_wal::{Identity, Log, RealDisk};
@@ -25,6 +26,7 @@ use crate::config::{self, Invocation, Settings};
 use crate::error::MemberError;
 use crate::folder::Membership;
 use crate::layout::{Paths, log_move};
+use crate::node::decoding::Decoding;
 use crate::node::joining;
 use crate::node::machine::SharedMachine;
 use crate::open::options_of;
@@ -118,9 +120,12 @@ impl Job for Examine<'_> {
         if log_move::segments(log_dir)?.is_empty() {
             return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
         }
-        let disk = paths.disk(RealDisk::open(&paths.state)?, log_dir)?;
+        let disk = Arc::new(paths.disk(RealDisk::open(&paths.state)?, log_dir)?);
+        // Nothing is sealed, so the directory stays as it is.
+        let files = Files::open(disk.clone(), Options { unsealed_bytes_max: u64::MAX, ..Options::default() });
+        let files = files.map_err(|error| MemberError::Founding(error.to_string()))?;
         let identity = Identity { cluster: membership.cluster, node: membership.member };
-        let (recovery, sequence) = Log::examine(Arc::new(disk), identity)?;
+        let (recovery, sequence) = Log::examine(disk, identity)?;
         if recovery.fresh {
             return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
         }
@@ -129,11 +134,11 @@ impl Job for Examine<'_> {
         let options = options_of::<P>(settings, &membership, &founders, Time::ZERO)?;
         let config = Config { id: membership.member, members: founders, seed: 1, options };
         let alone = P::alone(config.id, &config.members, &found.records);
-        let (decided, members) = replay::<P>(&config, found.clone(), Opening::Alone)?;
+        let (decided, members) = replay::<P>(&config, &files, found.clone(), Opening::Alone)?;
         let everything = match alone {
             Some(more) => {
                 let records = found.records.into_iter().chain(more).collect();
-                replay::<P>(&config, Recovered { records, ..found }, Opening::UpToDate)?.0
+                replay::<P>(&config, &files, Recovered { records, ..found }, Opening::UpToDate)?.0
             }
             None => State { frozen: decided.frozen.clone(), ..decided },
         };
@@ -201,10 +206,11 @@ pub(crate) async fn go_on_alone<P: Served>(
 /// date.
 fn replay<P: Served>(
     config: &Config<P::Options>,
+    files: &Arc<Files>,
     found: Recovered<P::Record>,
     until: Opening,
 ) -> Result<(State, Members), MemberError> {
-    let machine = SharedMachine::new(P::ORDER, config.id);
+    let machine = SharedMachine::new(P::ORDER, config.id, files.clone(), Decoding::default());
     let store = machine.store.clone();
     // Snapshots would not be saved.
     let never = CompactionPolicy { deliveries_min: u64::MAX, ..CompactionPolicy::default() };

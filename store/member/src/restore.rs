@@ -19,6 +19,7 @@ use synod_etcd_files::contents::Contents;
 pub use synod_etcd_files::image::Hash;
 use synod_etcd_files::{Error, image};
 use synod_kv::Store;
+use synod_kv::values::Files;
 use synod_wal::{Identity, Log, LogOptions, RealDisk};
 
 use crate::config::{ClusterState, Settings};
@@ -97,15 +98,20 @@ impl Image {
         }
     }
 
-    /// Decodes the store, and the parts of a cluster that the store does not contain.
+    /// Decodes the store, and the parts of a cluster that the store does not contain. Long values go to temporary files.
     ///
     /// # Errors
     /// If the state is inconsistent.
     pub fn read(&self) -> Result<(Store, Contents), ImageError> {
+        self.read_in(&std::env::temp_dir())
+    }
+
+    fn read_in(&self, scratch: &Path) -> Result<(Store, Contents), ImageError> {
         match &self.state {
-            State::Etcd(db) => Ok(image::read(db).map_err(|error| error.within(&self.path))?),
+            State::Etcd(db) => Ok(image::read_in(db, scratch).map_err(|error| error.within(&self.path))?),
             State::Own(state) => {
                 let mut store = Store::new();
+                store.keep_values_in(Files::scratch(scratch));
                 let wrong =
                     |error: io::Error| ImageError::Wrong { path: self.path.clone(), what: error.to_string() };
                 store.restore(state).map_err(wrong)?;
@@ -182,7 +188,9 @@ fn measure(file: &File, padded: u64) -> io::Result<(Option<u64>, [u8; HASH_BYTES
 /// what an interrupted restore has left.
 pub fn restore(settings: &Settings, image: &Image, bump: u64) -> Result<(), MemberError> {
     check(settings)?;
-    let (store, _) = image.read().map_err(|error| MemberError::Founding(error.to_string()))?;
+    // The disk of the data directory has room for the store; that of temporary files may not.
+    let scratch = settings.data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
+    let (store, _) = image.read_in(scratch).map_err(|error| MemberError::Founding(error.to_string()))?;
     found(settings, store, bump)
 }
 

@@ -411,10 +411,12 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                         self.awaiting.push(mark, (to, message));
                     }
                 }
-                Patience::Snapshot => match &self.snapshots.newest {
-                    Some(snapshot) => self.snapshots.transfers.start(now, to, snapshot.clone(), message),
-                    None => undeliverable.push(to),
-                },
+                Patience::Snapshot => {
+                    let sent = self.snapshots.send(now, to, message, &self.machine);
+                    if !sent.inspect_err(|error| world.io().note(error.clone())).unwrap_or(false) {
+                        undeliverable.push(to);
+                    }
+                }
             }
         }
         while let Some((to, message)) = self.awaiting.pop(self.durable) {
@@ -537,16 +539,16 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// Counts a batch that is about to be applied. The protocol may drop it now, while its record still holds it.
     fn count(&mut self, batch: &Batch) {
-        let tuning = self.machine.tuning();
-        let is_one_write =
-            |command: &Command| tuning.as_ref().is_some_and(|tuning| tuning.is_one_write(command));
-        let bytes = self.snapshots.growth.applied(batch, is_one_write);
+        let bytes = self.snapshots.growth.applied(batch);
         self.hold(bytes);
     }
 
     /// Where peers may lie, or anybody may mine a block, one of them could stop all others with a command that nobody
     /// knows. There it is refused like an invalid one.
     fn check_known(&self, at: Index, reply: &M::Reply) -> Result<(), Halt> {
+        if M::is_unreadable(reply) {
+            return Err(Halt::Unreadable { at });
+        }
         match M::is_unknown(reply)
             && P::PEERS_ARE_HONEST
             && self.history.is_none()

@@ -76,6 +76,19 @@ impl<P: Protocol> Snapshots<P> {
         }
     }
 
+    /// Sends the newest snapshot to a peer, unless one is on its way; false if there is none.
+    pub(super) fn send(
+        &mut self,
+        now: Time,
+        to: NodeId,
+        message: P::Message,
+        machine: &impl Machine,
+    ) -> Result<bool, String> {
+        let Some(newest) = &self.newest else { return Ok(false) };
+        let started = self.transfers.start(now, to, || machine.for_peer(newest), message);
+        started.map(|()| true).map_err(|error| format!("cannot send a snapshot: {error}"))
+    }
+
     /// When the next retry is due.
     pub(super) fn deadline(&self) -> Option<Time> {
         [self.transfers.deadline(), self.write_again_at].into_iter().flatten().min()
@@ -291,11 +304,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             return;
         }
         let is_wanted = std::mem::take(&mut self.snapshots.is_wanted);
-        // Without one final order, everything after the snapshot stays in memory, so it cannot wait.
-        let can_wait = P::HAS_ONE_ORDER && self.history.is_none();
-        let tuning = self.machine.tuning().filter(|_| can_wait);
-        let superseded = || tuning.as_ref().map_or(0, |tuning| tuning.superseded_bytes());
-        if !is_wanted && !again && !self.snapshots.growth.is_due(at, superseded) {
+        let frees_space = self.machine.tuning().is_some_and(|tuning| tuning.wants_snapshot());
+        if !is_wanted && !again && !frees_space && !self.snapshots.growth.is_due(at) {
             return;
         }
         self.snapshots.write_again_at = None;

@@ -149,6 +149,7 @@ fn kind_of(name: &str) -> &'static str {
         name if name.contains("snap") => "snapshot",
         name if name.contains("lock") => "lock",
         name if name.contains("incoming") => "incoming",
+        name if name.starts_with("values-") => "file of values",
         _ => "segment",
     }
 }

@@ -39,6 +39,10 @@ impl<F: Family, S: Subject> World<F, S> {
                 Err(Stop::Removed) => true,
                 Err(Stop::Halted(halt)) => return self.halted(id, &halt),
             };
+            // The state machine may have written files of its own.
+            if node.disk.died_at().is_some() {
+                return self.disk_failed_with(id, "the power is off");
+            }
             let again = running.member.deadline() == Some(Time::ZERO);
             // The lanes of the last flush keep their allocations.
             std::mem::swap(&mut self.effects, running.member.host_mut());

@@ -1,9 +1,10 @@
 //! The lives of a replica: its starts from what its disk holds, its crashes, and its end for good.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use synod_core::{Config, Level, MemberAttributes, Members, NodeId, Time};
+use synod_core::{Config, Level, MemberAttributes, Members, NodeId, Protocol, Time};
 use synod_node::{Detection, Settings};
 use synod_replica::{CompactionPolicy, Halt, Limits, TransferLimits};
 
@@ -131,6 +132,11 @@ impl<F: Family, S: Subject> World<F, S> {
         let known = found.recovered.applied;
         let start = Start { node: id, seed, is_older: node.level < Level::CURRENT };
         let mut machine = Audited::new(self.subject.machine(start));
+        if let Err(error) =
+            S::attach(&mut machine.inner, Arc::new(node.disk.clone()), F::Protocol::PEERS_ARE_HONEST)
+        {
+            return self.disk_failed_with(id, &error.to_string());
+        }
         machine.ballast = ballast;
         machine.seen = (judging == Judging::Sets).then(BTreeSet::new);
         let (peers, host) = (node.known.clone(), Effects::default());
@@ -185,6 +191,7 @@ impl<F: Family, S: Subject> World<F, S> {
         let (node, error) = (self.node(id), halt.to_string());
         let is_unknown = match halt {
             Halt::UnknownCommand { .. } => true,
+            Halt::Unreadable { .. } => false,
             Halt::Restore { source, .. } => source.kind() == std::io::ErrorKind::Unsupported,
         };
         if is_unknown && node.level < Level::CURRENT {

@@ -317,8 +317,11 @@ impl<P: Protocol, Z: synod_core::Frozen> Storage<P, Z> {
 
     fn save(&mut self, at: Index, frozen: FrozenAudited<Z>) -> Result<SnapshotRef, LogError> {
         let mut writer = self.log.snapshots().create(at)?;
-        // The writer stores the error, and `finish` returns it.
-        let _ = frozen.write_to(&mut writer);
+        // The writer stores its own error, and `append` returns it; any other is one of the state machine's files.
+        if let Err(error) = frozen.save(at, &mut writer) {
+            writer.append(&[])?;
+            return Err(LogError::NotAsSent { at, what: error.to_string() });
+        }
         Ok(writer.finish()?.to_ref())
     }
 

@@ -430,7 +430,7 @@ impl<F: Frozen, W> Saver<F, W> {
     fn save(&self, at: Index, frozen: F) -> std::io::Result<DiskEvent> {
         let started = Instant::now();
         let mut writer = self.snapshots.create(at)?;
-        frozen.write_to(&mut writer)?;
+        frozen.save(at, &mut writer)?;
         let file = writer.finish()?;
         self.numbers.snapshot_save.observe(started.elapsed());
         tracing::info!(

@@ -159,6 +159,13 @@ impl<P: Protocol, S: Service> Io<P, S::Machine> for EngineHost<P, S> {
     }
 
     fn stage(&mut self, piece: Piece) {
+        if let Some(job) = self.service.arriving(&piece) {
+            self.disk.in_background(move || {
+                if let Err(error) = job() {
+                    tracing::warn!(%error, "cannot prepare a peer's snapshot");
+                }
+            });
+        }
         self.disk.stage(piece);
     }
 }

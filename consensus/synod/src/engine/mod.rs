@@ -63,6 +63,11 @@ pub trait Service: Send + 'static {
     /// The job that stores `peers` for the next start, unless they are stored already.
     fn save_peers(&mut self, peers: &KnownPeers) -> Option<Job>;
 
+    /// A job for a piece of a peer's snapshot, which runs before the piece is saved and holds the transfer back meanwhile.
+    fn arriving(&mut self, _piece: &synod_replica::Piece) -> Option<Job> {
+        None
+    }
+
     /// Called after each iteration of the event loop; returns when it must be called again at the latest.
     fn after_turn(&mut self, _now: Time) -> Option<Time> {
         None

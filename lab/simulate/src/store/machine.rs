@@ -1,6 +1,7 @@
 //! The production store as a simulated state machine, of the current release or of an older one.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::{
@@ -8,10 +9,11 @@ use synod_core::{
 };
 use synod_kv::op::RangeRequest;
 use synod_kv::snapshot::FrozenStore;
-use synod_kv::{OpError, Store};
+use synod_kv::values::{Files, Options};
+use synod_kv::{OpError, Store, linked};
 use synod_node::Application;
 use synod_sim::machine::{Auditable, mix};
-use synod_sim::subject::Start;
+use synod_sim::subject::{Disk, Start};
 
 use super::ask::first_pair;
 use super::{Answer, Pair, Said, key_name};
@@ -21,6 +23,8 @@ pub struct SimulatedStore {
     pub(super) store: Store,
     /// Whether it belongs to an older release, which knows neither users nor snapshots with them.
     is_older: bool,
+    /// Whether its values go to files. That changes from start to start, so members read what they would not write.
+    uses_files: bool,
 }
 
 impl SimulatedStore {
@@ -30,7 +34,32 @@ impl SimulatedStore {
             // Few keys are enough for a deletion in steps. Members that differ in this must still agree.
             store.limit_keys_at_once((start.seed >> 8) as usize % 3);
         }
-        SimulatedStore { store, is_older: start.is_older }
+        SimulatedStore { store, is_older: start.is_older, uses_files: !start.is_older && start.seed % 3 == 1 }
+    }
+
+    /// Keeps values on this disk, in blocks, runs and files so small that a run has many.
+    pub(super) fn attach(&mut self, disk: Arc<dyn Disk>, are_linked: bool) -> io::Result<()> {
+        let options = Options {
+            value_bytes_min: if self.uses_files { 1 } else { usize::MAX },
+            block_bytes: 64,
+            run_bytes: 256,
+            segment_bytes: 1 << 10,
+            unsealed_bytes_max: 1 << 10,
+            cache_bytes: 1 << 10,
+            are_linked,
+        };
+        self.store.keep_values_in(Files::open(disk, options)?);
+        Ok(())
+    }
+
+    /// Now and then does what a server's threads do for the files. As there, a failure is left for the next attempt.
+    fn tend_files(&mut self, at: Index) {
+        let Some(files) = self.store.files().filter(|_| at.0.is_multiple_of(4)).cloned() else { return };
+        let _ = files.seal();
+        if let Some(reclaim) = self.store.take_reclaim() {
+            self.store.reclaimed(&reclaim.run());
+        }
+        let _ = files.sweep();
     }
 
     /// Whether any key is attached to this lease.
@@ -76,6 +105,7 @@ impl Machine for SimulatedStore {
         if self.is_older && synod_kv::level::of_command(&command.payload) > Level::UNANNOUNCED {
             return Said { revision: self.store.revision(), answer: Answer::Error(OpError::UnknownCommand) };
         }
+        self.tend_files(at);
         self.store.apply_command(at, command, audience).into()
     }
 
@@ -83,12 +113,23 @@ impl Machine for SimulatedStore {
         reply.answer == Answer::Error(OpError::UnknownCommand)
     }
 
+    fn is_unreadable(reply: &Said) -> bool {
+        reply.answer == Answer::Error(OpError::Unreadable)
+    }
+
+    fn for_peer(&self, snapshot: &SnapshotRef) -> io::Result<SnapshotRef> {
+        self.store.for_peer(snapshot)
+    }
+
     fn freeze(&self) -> FrozenStore {
         self.store.freeze()
     }
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
+        self.store.files().map_or(Ok(()), |files| linked::announce(source, files))?;
         self.store.restore(source)?;
+        // A server finds damage when a client reads the value, and answers with an error; the clients here expect none.
+        self.store.verify_values()?;
         if self.is_older && self.store.level() > Level::UNANNOUNCED {
             return Err(io::ErrorKind::Unsupported.into());
         }
@@ -101,13 +142,8 @@ impl Tuning for SimulatedStore {
         self.store.expect(commands);
     }
 
-    fn is_one_write(&self, command: &Command) -> bool {
-        self.store.is_one_write(command)
-    }
-
-    /// Runs take snapshots often, also while overwritten values wait for a compaction.
-    fn superseded_bytes(&self) -> u64 {
-        0
+    fn wants_snapshot(&mut self) -> bool {
+        self.store.wants_snapshot()
     }
 }
 
@@ -117,6 +153,7 @@ impl Merging<Said, FrozenStore> for SimulatedStore {
     }
 
     fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> Said {
+        self.tend_files(at);
         self.store.apply_stamped(at, stamp, command, audience).into()
     }
 

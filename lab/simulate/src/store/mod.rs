@@ -8,6 +8,8 @@ mod machine;
 mod watcher;
 mod workload;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use synod_core::{CommandId, NodeId, Order, Rng, Time};
 use synod_kv::auth::AuthOp;
@@ -17,7 +19,7 @@ use synod_sim::mutants::Mutant;
 use synod_sim::oracle::Judged;
 use synod_sim::oracle::ledger::Broken;
 use synod_sim::report::Report;
-use synod_sim::subject::{Route, Start, Subject, Watchers};
+use synod_sim::subject::{Disk, Route, Start, Subject, Watchers};
 use synod_sim::swarm::{self, RunOptions, RunOptionsError};
 use synod_sim::sweep::{self, GoOn};
 use synod_sim::trace::Recorder;
@@ -130,6 +132,10 @@ impl Subject for StoreSubject {
 
     fn machine(&self, start: Start) -> SimulatedStore {
         SimulatedStore::new(self.order, start)
+    }
+
+    fn attach(machine: &mut SimulatedStore, disk: Arc<dyn Disk>, may_link: bool) -> std::io::Result<()> {
+        machine.attach(disk, may_link)
     }
 
     fn choose(&mut self, client: usize, newest: i64, rng: &mut Rng) -> Ask {

@@ -8,6 +8,8 @@
 //! bbolt asks that a branch has two pages below it at least, or it fails when one of them shrinks. So the last one always stays with the
 //! branch that is still being filled.
 
+use std::io;
+
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
@@ -29,8 +31,11 @@ const FIRST_PAGE: u64 = 3;
 
 /// The entries of a bucket, by ascending key; the same ones each time.
 pub trait Pairs: Send {
-    /// The next key and its value.
-    fn advance(&mut self) -> Option<(&[u8], &[u8])>;
+    /// The next key and its value. Before the first [`Pairs::rewind`] only their lengths count.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    fn advance(&mut self) -> io::Result<Option<(&[u8], &[u8])>>;
 
     /// Begins anew.
     fn rewind(&mut self);
@@ -75,30 +80,36 @@ impl Writer {
     }
 
     /// Plans on, and looks at so many entries for that; gives the file's length when it is known.
-    pub fn plan(&mut self, entries: usize) -> Option<u64> {
+    ///
+    /// # Errors
+    /// If an entry cannot be read.
+    pub fn plan(&mut self, entries: usize) -> io::Result<Option<u64>> {
         for _ in 0..entries {
             if self.plan.is_some() {
                 break;
             }
-            if let Some(root) = self.step() {
+            if let Some(root) = self.step()? {
                 self.plan = Some((root, self.pages.next));
                 self.begin_writing(root);
             }
         }
-        self.plan.map(|(_, pages)| pages * PAGE_BYTES as u64)
+        Ok(self.plan.map(|(_, pages)| pages * PAGE_BYTES as u64))
     }
 
     /// The next piece of the file, made now; `None` when there is no more. Plans everything at once if that has not been done.
-    pub fn piece(&mut self) -> Option<Bytes> {
-        while self.plan(usize::MAX).is_none() {}
+    ///
+    /// # Errors
+    /// If an entry cannot be read.
+    pub fn piece(&mut self) -> io::Result<Option<Bytes>> {
+        while self.plan(usize::MAX)?.is_none() {}
         while !self.is_done && self.pages.filled() < PIECE_BYTES {
-            if let Some(root) = self.step() {
+            if let Some(root) = self.step()? {
                 assert_eq!(self.plan, Some((root, self.pages.next)), "the same entries both times");
                 self.is_done = true;
             }
         }
         let piece = self.pages.made.as_mut().expect("it was planned").split();
-        (!piece.is_empty()).then(|| piece.freeze())
+        Ok((!piece.is_empty()).then(|| piece.freeze()))
     }
 
     fn begin_writing(&mut self, root: u64) {
@@ -119,14 +130,14 @@ impl Writer {
     }
 
     /// Takes one entry in, or ends a bucket; gives the root at the very end.
-    fn step(&mut self) -> Option<u64> {
+    fn step(&mut self) -> io::Result<Option<u64>> {
         let Some(bucket) = self.buckets.get_mut(self.bucket) else {
             for (name, value) in std::mem::take(&mut self.roots) {
                 self.tree.push(name.as_bytes(), &value, IS_BUCKET, &mut self.pages);
             }
-            return Some(std::mem::take(&mut self.tree).finish(&mut self.pages));
+            return Ok(Some(std::mem::take(&mut self.tree).finish(&mut self.pages)));
         };
-        match bucket.pairs.advance() {
+        match bucket.pairs.advance()? {
             Some((key, value)) => self.tree.push(key, value, 0, &mut self.pages),
             None => {
                 let tree = std::mem::take(&mut self.tree);
@@ -140,7 +151,7 @@ impl Writer {
                 self.bucket += 1;
             }
         }
-        None
+        Ok(None)
     }
 }
 

@@ -81,7 +81,7 @@ pub(crate) fn store(seed: u64, writes: u64) -> Store {
 /// The file that `etcdctl snapshot save` would leave of a store.
 pub(crate) fn saved(store: &mut Store) -> Vec<u8> {
     let image = Image::new(store.freeze_view(), Contents { index: 9, term: 3, ..Contents::of(store) });
-    image.saved().flatten().collect()
+    image.saved().flat_map(Result::unwrap).collect()
 }
 
 /// A file in memory.

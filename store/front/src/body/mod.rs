@@ -16,6 +16,7 @@ use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderValue};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use synod_api::Method;
+use synod_kv::OpError;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use self::pieces::BackgroundPieces;
@@ -51,8 +52,8 @@ enum Kind {
     Full(Bytes),
     /// One gRPC message and the trailers of success.
     Unary(Bytes),
-    /// One gRPC message that is encoded piece by piece, then the trailers of success.
-    Pieces(Option<Bytes>, BackgroundPieces),
+    /// One gRPC message that is encoded piece by piece, with the bytes that it still lacks; then trailers.
+    Pieces(Option<Bytes>, BackgroundPieces, usize),
     /// Plain bytes that are produced piece by piece, without trailers.
     Plain(BackgroundPieces),
     Trailers,
@@ -104,10 +105,10 @@ impl Body {
         let kind = match payload {
             Payload::Whole(framed) => Kind::Unary(framed.framed()),
             Payload::Parts(parts) => return Body::unary(Payload::Pieces(parts.into())),
-            Payload::Pieces(Pieces { length, pieces }) => {
+            Payload::Pieces(Pieces { length, pieces, is_from_disk }) => {
                 let mut prefix = BytesMut::new();
                 put_prefix(&mut prefix, length);
-                Kind::Pieces(Some(prefix.freeze()), BackgroundPieces::new(pieces))
+                Kind::Pieces(Some(prefix.freeze()), BackgroundPieces::new(pieces, is_from_disk), length)
             }
         };
         kind.into()
@@ -115,8 +116,8 @@ impl Body {
 
     /// Plain bytes, produced piece by piece.
     #[must_use]
-    pub fn pieces(pieces: impl Iterator<Item = Bytes> + Send + 'static) -> Body {
-        Kind::Plain(BackgroundPieces::new(Box::new(pieces))).into()
+    pub fn pieces(pieces: impl Iterator<Item = Bytes> + Send + 'static, is_from_disk: bool) -> Body {
+        Kind::Plain(BackgroundPieces::new(Box::new(pieces), is_from_disk)).into()
     }
 
     /// Keeps a permit until the body has been sent or dropped.
@@ -179,15 +180,17 @@ impl HttpBody for Body {
                 self.kind = Kind::Trailers;
                 Some(Frame::data(bytes))
             }
-            Kind::Pieces(prefix, pieces) => {
+            Kind::Pieces(prefix, pieces, lacking) => {
                 let piece = match prefix.take() {
                     Some(prefix) => Some(prefix),
-                    None => ready!(pieces.poll_next(context)),
+                    None => ready!(pieces.poll_next(context)).inspect(|piece| *lacking -= piece.len()),
                 };
+                let is_whole = *lacking == 0;
                 if piece.is_none() {
                     self.kind = Kind::Done;
                 }
-                Some(piece.map_or_else(|| Frame::trailers(success()), Frame::data))
+                let end = || if is_whole { success() } else { failure(&OpError::Unreadable.into()) };
+                Some(piece.map_or_else(|| Frame::trailers(end()), Frame::data))
             }
             Kind::Plain(pieces) => {
                 let piece = ready!(pieces.poll_next(context)).map(Frame::data);

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use crate::background::{drop_later, run_short};
+use crate::background::{drop_later, run_reading, run_short};
 
 /// The iterator that produces the body.
 type Source = Box<dyn Iterator<Item = Bytes> + Send>;
@@ -23,6 +23,7 @@ pub(super) struct BackgroundPieces {
     /// Produced, but not taken yet.
     ready: VecDeque<Bytes>,
     source: Held,
+    is_from_disk: bool,
 }
 
 enum Held {
@@ -38,8 +39,8 @@ struct Made {
 }
 
 impl BackgroundPieces {
-    pub(super) fn new(source: Source) -> BackgroundPieces {
-        BackgroundPieces { ready: VecDeque::new(), source: Held::Here(source) }
+    pub(super) fn new(source: Source, is_from_disk: bool) -> BackgroundPieces {
+        BackgroundPieces { ready: VecDeque::new(), source: Held::Here(source), is_from_disk }
     }
 
     /// The next piece; `None` at the end.
@@ -49,6 +50,7 @@ impl BackgroundPieces {
                 return Poll::Ready(Some(piece));
             }
             self.source = match std::mem::replace(&mut self.source, Held::Over) {
+                Held::Here(source) if self.is_from_disk => Held::Away(run_reading(move || make(source))),
                 Held::Here(source) => Held::Away(run_short(move || make(source))),
                 Held::Away(mut away) => match Pin::new(&mut away).poll(context) {
                     Poll::Pending => {

@@ -85,13 +85,19 @@ pub enum Payload {
 pub struct Pieces {
     /// The length of the message, without prefix.
     pub length: usize,
-    /// The pieces of the message, without prefix.
+    /// The pieces of the message, without prefix. They end early if a value cannot be read.
     pub pieces: Box<dyn Iterator<Item = Bytes> + Send>,
+    /// Whether making them may wait for the disk.
+    pub is_from_disk: bool,
 }
 
 impl From<Vec<Bytes>> for Pieces {
     fn from(parts: Vec<Bytes>) -> Pieces {
-        Pieces { length: parts.iter().map(Bytes::len).sum(), pieces: Box::new(parts.into_iter()) }
+        Pieces {
+            length: parts.iter().map(Bytes::len).sum(),
+            pieces: Box::new(parts.into_iter()),
+            is_from_disk: false,
+        }
     }
 }
 
@@ -106,7 +112,7 @@ impl Payload {
         let (first, rest) = match self {
             Payload::Whole(framed) => (framed.framed(), None),
             Payload::Parts(parts) => return Payload::Pieces(parts.into()).framed(),
-            Payload::Pieces(Pieces { length, pieces }) => {
+            Payload::Pieces(Pieces { length, pieces, .. }) => {
                 let mut prefix = BytesMut::new();
                 put_prefix(&mut prefix, length);
                 (prefix.freeze(), Some(pieces))

@@ -299,5 +299,5 @@ pub fn watch(header: &Header, watched: &Watched, events: Vec<Bytes>) -> Payload 
         return Payload::Whole(Framed::finish(out));
     }
     let pieces = std::iter::once(out.freeze()).chain(events);
-    Payload::Pieces(Pieces { length: head_len + events_len, pieces: Box::new(pieces) })
+    Payload::Pieces(Pieces { length: head_len + events_len, pieces: Box::new(pieces), is_from_disk: false })
 }

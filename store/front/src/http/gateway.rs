@@ -119,7 +119,9 @@ async fn unary<B: Backend>(
         }
     };
     Ok(match payload {
-        Payload::Pieces(pieces) => Body::pieces(in_pieces(pieces, method.output())),
+        Payload::Pieces(pieces @ Pieces { is_from_disk, .. }) => {
+            Body::pieces(in_pieces(pieces, method.output()), is_from_disk)
+        }
         complete => {
             let message = complete.message();
             let length = message.len();
@@ -136,7 +138,7 @@ async fn unary<B: Backend>(
 /// Renders a large response as JSON piece by piece. Each piece is a valid message with some of the fields, and its JSON
 /// object, without braces, is a part of the whole.
 fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> impl Iterator<Item = Bytes> + Send {
-    let mut pieces = pieces.pieces;
+    let Pieces { length: mut lacking, mut pieces, .. } = pieces;
     let mut joiner = Joiner::default();
     let mut ended = false;
     std::iter::from_fn(move || {
@@ -146,10 +148,13 @@ fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> impl Iterator<Ite
         let mut out = Vec::new();
         match pieces.next() {
             Some(piece) => {
+                lacking -= piece.len();
                 let mut json = Vec::new();
                 render::from_protobuf(piece, descriptor.clone(), &mut json);
                 joiner.add(&json, &mut out);
             }
+            // The status is sent already, so unfinished JSON is what tells the client of the failure.
+            None if lacking > 0 => return None,
             None => {
                 ended = true;
                 joiner.end(&mut out);

@@ -13,7 +13,7 @@ use synod_kv::{OpError, Store};
 use super::caller::Requester;
 use super::{Service, decode};
 use crate::backend::Backend;
-use crate::background::{failed, run_if_large, run_long, run_short};
+use crate::background::{failed, run_if_large, run_long, run_reading};
 use crate::call::admission::Admitted;
 use crate::call::budget::Share;
 use crate::call::metadata::Metadata;
@@ -115,13 +115,7 @@ struct Room {
     is_broad: bool,
 }
 
-/// A range over many keys, after counting.
-enum Prepared {
-    /// A small response after all.
-    Whole(Framed),
-    Broad(Broad),
-}
-
+/// A range that is read from a frozen view, after counting.
 struct Broad {
     head: Bytes,
     tail: Bytes,
@@ -130,18 +124,21 @@ struct Broad {
     bytes: usize,
 }
 
-fn prepare(view: Arc<View>, range: &RangeRequest, header: &reply::Header) -> Result<Prepared, OpError> {
-    let mut cursor = RangeCursor::new(view, range)?;
-    let bytes = cursor.remaining_bytes() as usize;
-    let (head, tail) = reply::range_ends(header, &cursor.summary());
-    if bytes > NARROW_BYTES {
-        return Ok(Prepared::Broad(Broad { head, tail, cursor, bytes }));
+impl Broad {
+    fn count(view: Arc<View>, range: &RangeRequest, header: &reply::Header) -> Result<Broad, OpError> {
+        let cursor = RangeCursor::new(view, range)?;
+        let (head, tail) = reply::range_ends(header, &cursor.summary());
+        Ok(Broad { head, tail, bytes: cursor.remaining_bytes() as usize, cursor })
     }
-    let mut out = payload::start(head.len() + bytes + tail.len());
-    out.extend_from_slice(&head);
-    cursor.read(usize::MAX, usize::MAX, &mut out);
-    out.extend_from_slice(&tail);
-    Ok(Prepared::Whole(Framed::finish(out)))
+
+    /// The response in one piece; may wait for the disk.
+    fn whole(mut self) -> Result<Payload, OpError> {
+        let mut out = payload::start(self.head.len() + self.bytes + self.tail.len());
+        out.extend_from_slice(&self.head);
+        self.cursor.read(usize::MAX, usize::MAX, &mut out)?;
+        out.extend_from_slice(&self.tail);
+        Ok(Payload::Whole(Framed::finish(out)))
+    }
 }
 
 impl<B: Backend> Service<B> {
@@ -164,7 +161,7 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Reads a range directly; `None` if it covers too many keys.
+    /// Reads a range directly; `None` if it covers too many keys, or would wait for the disk.
     pub(super) fn read_narrow(
         &self,
         who: &Requester,
@@ -183,31 +180,35 @@ impl<B: Backend> Service<B> {
 
     /// Counts and sorts a range on a background thread, then returns the response, in pieces if it is large.
     pub(super) async fn read_broad(&self, who: &Requester, range: RangeRequest) -> Result<Payload, Status> {
-        // Few at a time: sorting needs memory and CPU.
-        let turn = self.broad.acquire().await;
+        // Few at a time: sorting needs memory and CPU. A single key needs neither.
+        let turn = if range.range_end.is_empty() { None } else { Some(self.broad.acquire().await) };
         let view = self.freeze_for(who, &range)?;
-        let header = self.header(view.revision());
-        let prepared = run_long(move || prepare(view, &range, &header)).await??;
+        let (header, is_from_disk) = (self.header(view.revision()), view.has_values_on_disk());
+        let counting = move || Broad::count(view, &range, &header);
+        let broad = if turn.is_some() { run_long(counting).await?? } else { counting()? };
         drop(turn);
-        let Broad { head, tail, mut cursor, bytes } = match prepared {
-            Prepared::Whole(framed) => return Ok(Payload::Whole(framed)),
-            Prepared::Broad(broad) => broad,
-        };
+        if broad.bytes <= NARROW_BYTES || broad.cursor.summary().pairs == 1 {
+            return Ok(run_reading(|| broad.whole()).await.map_err(failed)??);
+        }
+        let Broad { head, tail, mut cursor, bytes } = broad;
         let mut share = self.backlog.share();
         share.set(cursor.held_bytes())?;
         let length = head.len() + tail.len() + bytes;
         if length > ANSWER_BYTES_MAX {
             return Err(status::answer_too_large());
         }
-        let pairs = std::iter::from_fn(move || {
+        let mut tail = Some(tail);
+        let rest = std::iter::from_fn(move || {
             // The share lives as long as the memory of the cursor.
             let _ = &share;
+            if cursor.is_done() {
+                return tail.take();
+            }
             let mut piece = BytesMut::with_capacity(PIECE + PIECE / 4);
-            cursor.read(usize::MAX, PIECE, &mut piece);
-            (!piece.is_empty()).then(|| piece.freeze())
+            cursor.read(usize::MAX, PIECE, &mut piece).ok().map(|_| piece.freeze())
         });
-        let pieces = std::iter::once(head).chain(pairs).chain(std::iter::once(tail));
-        Ok(Payload::Pieces(Pieces { length, pieces: Box::new(pieces.filter(|piece| !piece.is_empty())) }))
+        let pieces = Box::new(std::iter::once(head).chain(rest).filter(|piece| !piece.is_empty()));
+        Ok(Payload::Pieces(Pieces { length, pieces, is_from_disk }))
     }
 
     /// Reserves memory for the results of these reads, or refuses them before any change. Also determines whether they,
@@ -315,11 +316,13 @@ impl<B: Backend> Service<B> {
             if !room.as_ref().is_some_and(|room| room.is_broad) {
                 let store = self.backend.store().read();
                 check(&store)?;
-                let reply = store.read_txn(&txn)?;
+                let reply = store.view().read_txn_at_once(&txn)?;
                 drop(store);
-                return Ok(reply::txn(&self.header(reply.revision), &reply));
+                if let Some(reply) = reply {
+                    return Ok(reply::txn(&self.header(reply.revision), &reply));
+                }
             }
-            let _turn = self.broad.acquire().await;
+            let _turn = if room.is_some() { Some(self.broad.acquire().await) } else { None };
             let view = {
                 let mut store = self.backend.store().write();
                 check(&store)?;
@@ -338,16 +341,9 @@ impl<B: Backend> Service<B> {
             _ => None,
         };
         match self.propose(who, op).await? {
-            (_, OpReply::Txn(mut reply)) => {
-                let (header, is_unread) = (self.header(reply.revision), reply.is_unread());
-                let writing = move || {
-                    reply.read();
-                    reply::txn(&header, &reply)
-                };
-                if is_unread {
-                    let _turn = self.broad.acquire().await;
-                    return run_long(writing).await;
-                }
+            (_, OpReply::Txn(reply)) => {
+                let header = self.header(reply.revision);
+                let writing = move || reply::txn(&header, &reply);
                 run_if_large(room.map_or(0, |room| room.share.bytes()), writing).await
             }
             (_, other) => Err(status::mismatched(&other)),
@@ -408,13 +404,13 @@ impl<B: Backend> Service<B> {
             let pairs_max = pace.pairs();
             let reading = move || {
                 let mut pairs = BytesMut::new();
-                from.read(pairs_max, usize::MAX, &mut pairs);
+                from.read(pairs_max, usize::MAX, &mut pairs)?;
                 let summary = from.is_done().then(|| from.summary());
                 let chunk = reply::range_chunk(&header, pairs, summary.as_ref());
-                (chunk, summary.is_none().then_some(from))
+                Ok::<_, OpError>((chunk, summary.is_none().then_some(from)))
             };
             let chunk;
-            (chunk, cursor) = run_short(reading).await.map_err(failed)?;
+            (chunk, cursor) = run_reading(reading).await.map_err(failed)??;
             pace.sent(chunk.len());
             outbox.send(chunk).await;
         }

@@ -110,7 +110,8 @@ impl<B: Backend> Ticket<B> {
 
     /// Whether the key still exists with the same create revision.
     fn is_there(&self, view: &View) -> bool {
-        let request = RangeRequest { key: self.key.clone(), ..RangeRequest::default() };
+        let request =
+            RangeRequest { key: self.key.clone(), content: Content::KeysOnly, ..RangeRequest::default() };
         let found = view.range(&request).unwrap_or_default();
         found.kvs.iter().any(|pair| pair.create == self.revision)
     }

@@ -152,10 +152,12 @@ impl Store {
         let view = &self.mvcc.view;
         let mut sum = 0;
         for at in view.live_span(&[], NO_END) {
-            let pair = view.arena.record(at).pair();
-            for part in [pair.key, pair.value] {
-                sum = mix(sum ^ u64::from(crc32c::crc32c(part)) << 32 ^ part.len() as u64);
-            }
+            let record = view.arena.record(at);
+            let mut add =
+                |part: &[u8]| sum = mix(sum ^ u64::from(crc32c::crc32c(part)) << 32 ^ part.len() as u64);
+            add(record.key());
+            // A value that cannot be read makes the digest differ.
+            let _ = view.arena.with_value(&record, add);
         }
         for (node, attributes) in &self.members {
             sum = mix(sum ^ node);
@@ -204,11 +206,7 @@ impl Store {
             }
             Err(error) => self.count(Err(error.into())),
         };
-        let result = match audience {
-            Audience::Client => result,
-            Audience::None => result.map(|_| OpReply::Silent),
-        };
-        Reply { revision: self.revision(), result }
+        self.reply_to(audience, result)
     }
 
     /// Counts a revision without a change.
@@ -283,7 +281,7 @@ impl Store {
 impl Convergent {
     fn put(&mut self, writer: &mut Writer<'_>, put: &Put, mark: Mark) -> PutReply {
         if !self.wins(&put.key, mark) {
-            return PutReply { revision: writer.next_revision(), prev_kv: None };
+            return PutReply { revision: writer.next_revision(), ..PutReply::default() };
         }
         self.note(Bytes::copy_from_slice(&put.key), mark);
         writer.put(put)
@@ -322,7 +320,7 @@ impl Convergent {
                 TxnOp::Put(put) => TxnOpReply::Put(self.put(writer, put, mark)),
                 TxnOp::DeleteRange(delete) => TxnOpReply::DeleteRange(self.delete(writer, delete, mark)),
                 TxnOp::Txn(inner) => TxnOpReply::Txn(self.txn(writer, inner, mark, audience)),
-                TxnOp::Range(range) if listened => TxnOpReply::Range(writer.range(range)),
+                TxnOp::Range(range) if listened => writer.range(range),
                 TxnOp::Range(_) | TxnOp::Empty => continue,
             };
             if listened {

@@ -24,7 +24,7 @@ impl FrozenStore {
     /// be too high.
     pub fn founding(snapshot: &SnapshotRef, at: Index, bump: u64) -> io::Result<FrozenStore> {
         let mut store = Store::new();
-        store.become_state(State::read(snapshot)?)?;
+        store.become_state(State::read(snapshot, None)?)?;
         store.found(at, bump)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Weak;
 
 use synod_core::{Audience, Command, Index, Machine, Merging, SnapshotRef, Stamp, Tuning};
 
-use super::Store;
+use super::{Store, Upkeep};
 use crate::error::OpError;
 use crate::marks::Convergent;
 use crate::mutants::Mutant;
@@ -33,6 +33,10 @@ impl Machine for Store {
         matches!(reply.result, Err(OpError::UnknownCommand))
     }
 
+    fn is_unreadable(reply: &Reply) -> bool {
+        matches!(reply.result, Err(OpError::Unreadable))
+    }
+
     fn freeze(&self) -> FrozenStore {
         let forgets = Mutant::SnapshotForgetsLeases.is_on();
         FrozenStore {
@@ -54,7 +58,11 @@ impl Machine for Store {
     }
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
-        self.become_state(State::read(source)?)
+        self.become_state(State::read(source, self.files())?)
+    }
+
+    fn for_peer(&self, snapshot: &SnapshotRef) -> io::Result<SnapshotRef> {
+        crate::linked::whole(snapshot, self.files())
     }
 
     fn taken_back(&mut self) {
@@ -70,12 +78,8 @@ impl Tuning for Store {
         }
     }
 
-    fn is_one_write(&self, command: &Command) -> bool {
-        Op::key_of(&command.payload).is_some()
-    }
-
-    fn superseded_bytes(&self) -> u64 {
-        self.mvcc.superseded_bytes()
+    fn wants_snapshot(&mut self) -> bool {
+        std::mem::take(&mut self.upkeep.wants_snapshot)
     }
 }
 
@@ -89,7 +93,7 @@ impl Merging<Reply, FrozenStore> for Store {
     }
 
     fn merge(&self, other: &SnapshotRef, at: Index) -> io::Result<FrozenStore> {
-        self.merged(State::read(other)?, at).map(|merged| merged.freeze())
+        self.merged(State::read(other, self.files())?, at).map(|merged| merged.freeze())
     }
 }
 
@@ -125,6 +129,7 @@ impl Store {
         self.clients = state.clients;
         self.set_auth(state.auth);
         self.scrub = Scrub::default();
+        self.upkeep = Upkeep { is_reclaim_due: true, stale_bytes: 0, wants_snapshot: state.can_be_linked };
         self.deferred.abandon();
         self.frozen = Weak::new();
         // A leader never restores another replica's snapshot. If this replica leads after all, it is promoted

@@ -34,6 +34,7 @@ impl Store {
         both.vector.join(&theirs.vector);
         both.commands.join(&theirs.commands);
         let mut merged = Store::convergent(ours.node);
+        self.files().into_iter().for_each(|files| merged.keep_values_in(files.clone()));
         // No replica with this many commands was ever at a lower revision: the merged history begins here.
         let revision = merged.revision() + both.commands.total() as i64;
         let mut keys: BTreeSet<Bytes> = BTreeSet::new();
@@ -45,8 +46,9 @@ impl Store {
         for (sub, key) in (0u32..).zip(&keys) {
             let view = if ours.decides(theirs, key) { &self.mvcc.view } else { &other.mvcc.view };
             if let Some(record) = view.live(key) {
-                let pair = KeyValue { key, value: record.pair().value, ..KeyValue::default() };
-                merged.mvcc.put(Rev { main: revision, sub }, pair);
+                let rev = Rev { main: revision, sub };
+                let put = |value: &[u8]| merged.mvcc.put(rev, KeyValue { key, value, ..KeyValue::default() });
+                view.arena.with_value(&record, put).map_err(io::Error::other)?;
             }
         }
         merged.mvcc.view.revision = revision;

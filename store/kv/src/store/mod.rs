@@ -15,6 +15,7 @@
 //! | `machine` | the interface for the replica: commands in, snapshots out and in |
 //! | `plain` | the short way for puts that cannot be refused |
 //! | `deferred` | work in small steps between commands; the revocation of leases |
+//! | `files` | reclaiming the space of long values |
 //! | `once` | exactly-once requests |
 //! | `auth` | users and roles |
 //! | `convergent` | the store without a total order of commands |
@@ -25,6 +26,7 @@
 mod auth;
 mod convergent;
 mod deferred;
+mod files;
 mod founding;
 mod import;
 mod machine;
@@ -39,6 +41,8 @@ use std::sync::{Arc, Weak};
 use synod_core::{Audience, Command, Index, NodeId, Wire};
 
 use self::deferred::Deferred;
+pub use self::files::Reclaim;
+use self::files::Upkeep;
 use crate::arena::{Accounts, mix};
 use crate::auth::Directory;
 use crate::error::OpError;
@@ -76,11 +80,12 @@ pub struct Store {
     pub(crate) applied: Index,
     pub(crate) scrub: Scrub,
     deferred: Deferred,
+    upkeep: Upkeep,
     /// The table of applied exactly-once requests.
     pub(crate) clients: Clients,
     /// Their replies, if enabled.
     pub(crate) answers: Option<Vec<Answered>>,
-    /// Whether a transaction that writes defers its reads of many keys.
+    /// Whether replies may be unread.
     puts_off_reads: bool,
     /// Users and roles.
     pub(crate) directory: Directory,
@@ -115,6 +120,7 @@ impl Store {
             applied: Index::ZERO,
             scrub: Scrub::default(),
             deferred: Deferred::default(),
+            upkeep: Upkeep::default(),
             clients: Clients::default(),
             answers: None,
             puts_off_reads: false,
@@ -196,8 +202,14 @@ impl Store {
             Op::Auth(change) => self.change_auth(change),
             Op::Once(_) | Op::Signed(_) => unreachable!("they were taken apart above"),
         };
+        self.reply_to(audience, result)
+    }
+
+    /// The reply to an applied operation: none without a client, and a complete one unless reads are put off.
+    fn reply_to(&self, audience: Audience, result: Result<OpReply, OpError>) -> Reply {
         self.reply(match audience {
-            Audience::Client => result,
+            Audience::Client if self.puts_off() => result,
+            Audience::Client => result.and_then(|mut reply| reply.read().map(|()| reply)),
             Audience::None => result.map(|_| OpReply::Silent),
         })
     }
@@ -269,18 +281,21 @@ impl Store {
         self.check_alarms(op)
     }
 
-    /// From now on, a transaction that writes defers its reads of many keys ([`TxnReply::read`]), so that they
-    /// do not delay the thread that applies commands.
+    /// From now on, replies leave reads of many keys and of values on disk to [`OpReply::read`], so that they do not
+    /// delay the thread that applies commands.
     pub fn put_off_reads(&mut self) {
         self.puts_off_reads = true;
+    }
+
+    fn puts_off(&self) -> bool {
+        // Replies to exactly-once requests are compared between replicas, and so must be complete.
+        self.puts_off_reads && self.answers.is_none()
     }
 
     /// Runs a write. If it changed anything, it gets the next revision, and its events go to the watchers.
     fn write<R>(&mut self, audience: Audience, work: impl FnOnce(&mut Writer<'_>) -> R) -> R {
         let mut changes = std::mem::take(&mut self.changes);
-        // Replies to exactly-once requests are compared between replicas, and so must be complete.
-        let puts_off = self.puts_off_reads && self.answers.is_none();
-        let keys_max = self.deferred.keys_max;
+        let (puts_off, keys_max) = (self.puts_off(), self.deferred.keys_max);
         let mut writer = Writer::new(&mut self.mvcc, &mut self.leases, &mut changes, keys_max, audience)
             .putting_off(puts_off);
         let reply = work(&mut writer);
@@ -315,15 +330,17 @@ impl Store {
 
     fn put(&mut self, put: &Put, audience: Audience) -> Result<OpReply, OpError> {
         txn::check_put(&self.mvcc.view, &self.leases, put)?;
-        Ok(OpReply::Put(self.write(audience, |writer| writer.put(put))))
+        let kept = txn::kept_value(&self.mvcc.view, put)?.into_iter().collect();
+        Ok(OpReply::Put(self.write(audience, |writer| writer.keeping(kept).put(put))))
     }
 
     fn txn(&mut self, txn: &Txn, audience: Audience) -> Result<OpReply, OpError> {
-        let path = txn::decide(&self.mvcc.view, txn);
+        let path = txn::decide(&self.mvcc.view, txn)?;
         if audience == Audience::Client || !Mutant::ChecksForClients.is_on() {
             txn::check(&self.mvcc.view, &self.leases, txn, &path)?;
         }
-        Ok(OpReply::Txn(self.write(audience, |writer| writer.txn(txn, &path))))
+        let kept = txn::kept_values(&self.mvcc.view, txn, &path)?;
+        Ok(OpReply::Txn(self.write(audience, |writer| writer.keeping(kept).txn(txn, &path))))
     }
 
     pub(crate) fn compact(&mut self, revision: i64) -> Result<OpReply, OpError> {
@@ -338,7 +355,8 @@ impl Store {
             let view = self.freeze_view();
             self.compaction_hashes.get_or_insert_default().push(view, revision);
         }
-        self.mvcc.compact(revision);
+        self.upkeep.stale_bytes += self.mvcc.compact(revision);
+        self.upkeep.is_reclaim_due = true;
         self.scrub.begin();
         self.hub.compacted(revision);
         Ok(OpReply::Compact)
@@ -491,10 +509,11 @@ impl Store {
         self.mvcc.size() + self.convergent.as_ref().map_or(0, Convergent::bytes)
     }
 
-    /// The size of all records in this replica's memory, compacted ones included.
+    /// The size of all records and values of this replica before compression, with compacted ones that it still holds.
     #[must_use]
     pub fn size_held(&self) -> u64 {
-        self.mvcc.view.arena.bytes_held() as u64
+        let arena = &self.mvcc.view.arena;
+        arena.bytes_held() as u64 + arena.values.bytes()
     }
 
     /// The number of keys that exist.

@@ -22,7 +22,7 @@ impl Store {
         }
         self.write(audience, |writer| writer.set(pair));
         Some(self.reply(Ok(match audience {
-            Audience::Client => OpReply::Put(PutReply { revision: self.revision(), prev_kv: None }),
+            Audience::Client => OpReply::Put(PutReply { revision: self.revision(), ..PutReply::default() }),
             Audience::None => OpReply::Silent,
         })))
     }

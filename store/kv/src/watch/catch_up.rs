@@ -7,12 +7,10 @@
 //! between. Within a very large revision, a pass is suspended, and the next call continues it. A pass stops before a
 //! revision whose tombstones are not written yet.
 
-use std::sync::Arc;
-
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use super::event::{Batcher, EventBatch};
+use super::event::{Batcher, Queued};
 use super::spans::GroupId;
 use super::stream::WatcherId;
 use super::{Hub, State, WatchOutput};
@@ -192,7 +190,7 @@ impl Hub {
                 for share in of_group.iter_mut().filter(|share| share.next <= main) {
                     let before = if key.prev_kv { view.before(&record, compacted) } else { None };
                     let length = share.batcher.len();
-                    share.batcher.push(&record, before);
+                    share.batcher.push(&view.arena, &record, before);
                     encoded += share.batcher.len() - length;
                 }
             });
@@ -201,7 +199,7 @@ impl Hub {
     }
 
     /// Queues the missed events of a watcher and updates its state.
-    fn bring_forward(&mut self, view: &View, id: WatcherId, batch: Option<&Arc<EventBatch>>, next: i64) {
+    fn bring_forward(&mut self, view: &View, id: WatcherId, batch: Option<&Queued>, next: i64) {
         if let Some(batch) = batch
             && !self.offer(id, batch, next)
         {

@@ -1,11 +1,13 @@
 //! Watch events, encoded once and shared by all watchers of a group.
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::arena::Record;
+use crate::arena::{Arena, Record};
+use crate::error::OpError;
+use crate::holes::{Copier, Holes};
 use crate::record::{KeyValue, put_varint, varint_len};
 
 /// Field 11 of a WatchResponse: an event.
@@ -69,11 +71,46 @@ impl EventBatch {
     }
 }
 
+/// A batch in a queue, which may lack values that are on disk.
+#[derive(Clone, Debug)]
+pub struct Queued {
+    pub(super) batch: Arc<EventBatch>,
+    unread: Option<Arc<Unread>>,
+}
+
+#[derive(Debug)]
+struct Unread {
+    holes: Holes,
+    filled: OnceLock<Result<Arc<EventBatch>, OpError>>,
+}
+
+impl Queued {
+    /// Whether [`Queued::read`] would wait for the disk.
+    pub(super) fn is_unread(&self) -> bool {
+        self.unread.as_ref().is_some_and(|unread| unread.filled.get().is_none())
+    }
+
+    /// The complete batch. The first call for any of its streams waits for the disk.
+    ///
+    /// # Errors
+    /// [`OpError::Unreadable`].
+    pub fn read(&self) -> Result<Arc<EventBatch>, OpError> {
+        let Some(unread) = &self.unread else { return Ok(self.batch.clone()) };
+        let fill = || {
+            let (mut bytes, ends) = (self.batch.bytes.clone(), self.batch.ends.clone());
+            unread.holes.clone().fill(&mut bytes)?;
+            Ok(Arc::new(EventBatch { revision: self.batch.revision, bytes, ends }))
+        };
+        unread.filled.get_or_init(fill).clone()
+    }
+}
+
 /// Builds a batch.
 #[derive(Debug, Default)]
 pub(super) struct Batcher {
     bytes: BytesMut,
     ends: Vec<u32>,
+    copier: Copier,
 }
 
 impl Batcher {
@@ -86,16 +123,16 @@ impl Batcher {
     }
 
     /// Appends the event of a record, with the previous pair.
-    pub(super) fn push(&mut self, record: &Record<'_>, before: Option<Record<'_>>) {
+    pub(super) fn push(&mut self, arena: &Arena, record: &Record<'_>, before: Option<Record<'_>>) {
         // A tombstone's pair has only its key; its event also contains the revision.
         let gone = record.tombstone.then(|| KeyValue {
             key: record.key(),
             modified: record.main(),
             ..KeyValue::default()
         });
-        let kv_len = gone.map_or(record.kv.len(), |pair| pair.encoded_len());
+        let kv_len = gone.map_or(record.pair_len(), |pair| pair.encoded_len());
         let field = |length: usize| 1 + varint_len(length as u64) + length;
-        let mut length = field(kv_len) + before.map_or(0, |before| field(before.kv.len()));
+        let mut length = field(kv_len) + before.map_or(0, |before| field(before.pair_len()));
         length += if record.tombstone { 2 } else { 0 };
         let out = &mut self.bytes;
         out.reserve(length + 11);
@@ -108,17 +145,22 @@ impl Batcher {
         put_varint(out, kv_len as u64);
         match gone {
             Some(pair) => pair.encode(out),
-            None => out.put_slice(record.kv),
+            None => self.copier.put(arena, record, out),
         }
         if let Some(before) = before {
             out.put_u8(TAG_PREV_KV);
-            put_varint(out, before.kv.len() as u64);
-            out.put_slice(before.kv);
+            put_varint(out, before.pair_len() as u64);
+            self.copier.put(arena, &before, out);
         }
         self.ends.push(u32::try_from(out.len()).expect("a batch of less than 4 GiB"));
     }
 
-    pub(super) fn finish(self, revision: i64) -> Arc<EventBatch> {
-        Arc::new(EventBatch { revision, bytes: self.bytes.freeze(), ends: self.ends })
+    pub(super) fn finish(self, revision: i64) -> Queued {
+        let holes = self.copier.finish();
+        let unread = (!holes.is_empty()).then(|| Arc::new(Unread { holes, filled: OnceLock::new() }));
+        Queued {
+            batch: Arc::new(EventBatch { revision, bytes: self.bytes.freeze(), ends: self.ends }),
+            unread,
+        }
     }
 }

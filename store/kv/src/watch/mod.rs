@@ -26,7 +26,6 @@ mod spans;
 mod stream;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -34,7 +33,7 @@ use hashbrown::HashMap;
 use slotmap::SlotMap;
 
 use event::Batcher;
-pub use event::EventBatch;
+pub use event::{EventBatch, Queued};
 pub use owners::WatchOwner;
 pub use spans::prefix_end;
 use spans::{GroupId, Span, Spans};
@@ -327,7 +326,13 @@ impl Hub {
         matches!(watcher.state, State::Synced(_)) && watcher.next <= self.revision + 1
     }
 
-    /// The next message of a stream.
+    /// `None` unless the next message of a stream waits for values on disk. Then the batches to [read](Queued::read) on
+    /// another thread before the stream is polled again; each is returned once.
+    pub fn take_unread(&mut self, stream: StreamId) -> Option<Vec<Queued>> {
+        self.streams.get_mut(stream)?.take_unread()
+    }
+
+    /// The next message of a stream; waits for the disk if that is [unread](Hub::take_unread).
     pub fn poll(&mut self, stream: StreamId) -> Option<WatchOutput> {
         let it = self.streams.get_mut(stream)?;
         let before = it.bytes;
@@ -340,7 +345,12 @@ impl Hub {
                 self.lagging.insert((watcher.next, id));
             }
         }
-        output
+        Some(output?.unwrap_or_else(|(watch_id, reason)| {
+            if let Some(watcher) = self.streams[stream].watchers.remove(&watch_id) {
+                self.forget(watcher);
+            }
+            WatchOutput::Revoked { watch_id, revision: self.revision, reason }
+        }))
     }
 
     /// Whether a stream has a message.
@@ -400,7 +410,7 @@ impl Hub {
     }
 
     /// Queues events for a watcher if there is room; its next revision is then `next`.
-    fn offer(&mut self, id: WatcherId, batch: &Arc<EventBatch>, next: i64) -> bool {
+    fn offer(&mut self, id: WatcherId, batch: &Queued, next: i64) -> bool {
         let watcher = self.watchers.get_mut(id).expect("a known watcher");
         let stream = self.streams.get_mut(watcher.stream).expect("a watcher's stream is open");
         let cost = Stream::cost(batch);
@@ -497,6 +507,7 @@ impl Hub {
                 let record = view.arena.record(change.at);
                 let before = change.before.filter(|_| group.key.prev_kv).map(|at| view.arena.record(at));
                 batcher.push(
+                    &view.arena,
                     &record,
                     match before {
                         // The previous pair is that before the whole write, not before an earlier change in it.
@@ -515,14 +526,14 @@ impl Hub {
         self.concerned = concerned;
     }
 
-    fn fan_out(&mut self, group: GroupId, batch: &Arc<EventBatch>) {
+    fn fan_out(&mut self, group: GroupId, batch: &Queued) {
         // Taking the list out for the loop means one lookup for each watcher and nothing else.
         let synced =
             self.groups.get_mut(&group).map(|group| std::mem::take(&mut group.synced)).unwrap_or_default();
-        let mut slow = Vec::new();
+        let (mut slow, revision) = (Vec::new(), batch.batch.revision);
         for id in &synced {
-            let begins_later = self.watchers[*id].next > batch.revision && !Mutant::WatchHearsThePast.is_on();
-            if !begins_later && !self.offer(*id, batch, batch.revision + 1) {
+            let begins_later = self.watchers[*id].next > revision && !Mutant::WatchHearsThePast.is_on();
+            if !begins_later && !self.offer(*id, batch, revision + 1) {
                 slow.push(*id);
             }
         }
@@ -531,7 +542,7 @@ impl Hub {
             // It lags from here on; another watcher takes its position in the list.
             self.unsync(id);
             let missed = i64::from(Mutant::WatchLosesWhenFull.is_on());
-            self.watchers.get_mut(id).expect("a known watcher").next = batch.revision + missed;
+            self.watchers.get_mut(id).expect("a known watcher").next = revision + missed;
             self.park(id);
         }
     }

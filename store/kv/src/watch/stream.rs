@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use slotmap::new_key_type;
 
-use super::event::EventBatch;
+use super::event::{EventBatch, Queued};
 use crate::error::OpError;
 
 new_key_type! {
@@ -83,7 +83,7 @@ pub enum WatchOutput {
         /// For the response header: the revision after the rewind.
         revision: i64,
     },
-    /// The watcher is gone, because its owner may not see these keys any more.
+    /// The watcher is gone, because its owner may not see these keys any more, or a value cannot be read.
     Revoked {
         /// Its name.
         watch_id: i64,
@@ -118,7 +118,7 @@ const JOIN_BYTES_MAX: usize = 512 << 10;
 #[derive(Debug)]
 enum Item {
     Ready(WatchOutput),
-    Events { watch_id: i64, fragment: bool, batch: Arc<EventBatch> },
+    Events { watch_id: i64, fragment: bool, batch: Queued },
 }
 
 #[derive(Debug, Default)]
@@ -135,46 +135,83 @@ pub(super) struct Stream {
     pub(super) parked: Vec<WatcherId>,
     /// Where the search for a free watcher ID continues.
     pub(super) next_id: i64,
+    /// Whether another thread is reading the values of its next message.
+    is_being_read: bool,
 }
 
 impl Stream {
     /// What a batch adds to the queue's size.
-    pub(super) fn cost(batch: &EventBatch) -> usize {
-        batch.bytes.len() + ITEM_BYTES
+    pub(super) fn cost(queued: &Queued) -> usize {
+        queued.batch.bytes.len() + ITEM_BYTES
     }
 
     pub(super) fn push(&mut self, output: WatchOutput) {
         self.queue.push_back(Item::Ready(output));
     }
 
-    pub(super) fn push_events(&mut self, watch_id: i64, fragment: bool, batch: Arc<EventBatch>) {
+    pub(super) fn push_events(&mut self, watch_id: i64, fragment: bool, batch: Queued) {
         let cost = Stream::cost(&batch);
         self.largest = if self.bytes == 0 { cost } else { self.largest.max(cost) };
         self.bytes += cost;
         self.queue.push_back(Item::Events { watch_id, fragment, batch });
     }
 
-    /// The next message; adjacent events of one watcher are joined.
-    pub(super) fn pop(&mut self) -> Option<WatchOutput> {
-        let (watch_id, fragment, batch) = match self.queue.pop_front()? {
-            Item::Ready(output) => return Some(output),
+    /// See [`Hub::take_unread`](super::Hub::take_unread).
+    pub(super) fn take_unread(&mut self) -> Option<Vec<Queued>> {
+        let unread = |item: &Item| match item {
+            Item::Events { batch, .. } if batch.is_unread() => Some(batch.clone()),
+            _ => None,
+        };
+        let first = unread(self.queue.front()?)?;
+        Some(match std::mem::replace(&mut self.is_being_read, true) {
+            true => Vec::new(),
+            false => std::iter::once(first).chain(self.queue.iter().skip(1).filter_map(unread)).collect(),
+        })
+    }
+
+    /// The next message; adjacent events of one watcher are joined. If a value cannot be read, its watcher's events are
+    /// dropped, and the message is the watcher's end.
+    pub(super) fn pop(&mut self) -> Option<Result<WatchOutput, (i64, OpError)>> {
+        let (watch_id, fragment, queued) = match self.queue.pop_front()? {
+            Item::Ready(output) => return Some(Ok(output)),
             Item::Events { watch_id, fragment, batch } => (watch_id, fragment, batch),
         };
-        self.bytes -= Stream::cost(&batch);
+        self.is_being_read = false;
+        self.bytes -= Stream::cost(&queued);
+        let batch = match queued.read() {
+            Ok(batch) => batch,
+            Err(error) => {
+                self.drop_events_of(watch_id);
+                return Some(Err((watch_id, error)));
+            }
+        };
         let mut joined = batch.bytes.len();
         let mut revision = batch.revision;
         let mut batches = vec![batch];
-        while let Some(Item::Events { watch_id: next, batch, .. }) = self.queue.front() {
-            joined += batch.bytes.len();
-            if *next != watch_id || joined > JOIN_BYTES_MAX {
+        while let Some(Item::Events { watch_id: next, batch: queued, .. }) = self.queue.front() {
+            joined += queued.batch.bytes.len();
+            if *next != watch_id || joined > JOIN_BYTES_MAX || queued.is_unread() {
                 break;
             }
-            let Some(Item::Events { batch, .. }) = self.queue.pop_front() else { break };
-            self.bytes -= Stream::cost(&batch);
+            let Ok(batch) = queued.read() else { break };
+            self.bytes -= Stream::cost(queued);
+            self.queue.pop_front();
             revision = revision.max(batch.revision);
             batches.push(batch);
         }
-        Some(WatchOutput::Events { watch_id, revision, batches, fragment })
+        Some(Ok(WatchOutput::Events { watch_id, revision, batches, fragment }))
+    }
+
+    /// Drops what would tell a watcher that it has seen later revisions.
+    fn drop_events_of(&mut self, watcher: i64) {
+        self.queue.retain(|item| match item {
+            Item::Events { watch_id, batch, .. } if *watch_id == watcher => {
+                self.bytes -= Stream::cost(batch);
+                false
+            }
+            Item::Ready(WatchOutput::Progress { watch_id, .. }) => *watch_id != watcher,
+            _ => true,
+        });
     }
 
     pub(super) fn is_empty(&self) -> bool {

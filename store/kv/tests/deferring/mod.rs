@@ -1,7 +1,6 @@
 //! Large deletions over many leaves: a store that defers them, at any pace, equals one that does not.
 
 use bytes::Bytes;
-use synod_core::Tuning as _;
 use synod_core::{Audience, Frozen, Machine, NodeId, Rng};
 use synod_kv::Store;
 use synod_kv::history::History;
@@ -78,7 +77,7 @@ fn read_events(store: &mut Store, stream: StreamId, events: &mut Vec<u8>) {
 /// Everything that reads the whole history.
 fn whole(store: &mut Store) -> impl PartialEq + use<> {
     let (mut history, mut versions) = (History::new(store.freeze_view()), Vec::new());
-    while let Some(written) = history.advance() {
+    while let Some(written) = history.advance().expect("it is in memory") {
         versions.push((written.main, written.sub, written.pair.to_vec()));
     }
     let digests = (store.digest(), store.digest_audited());
@@ -102,7 +101,7 @@ fn run(seed: u64) {
         let (op, context) = (any_op(&mut rng, eager), format!("seed {seed}, step {step}"));
         let reply = eager.apply_op(&op, NodeId(1), Audience::Client);
         assert!(lazy.apply_op(&op, NodeId(1), Audience::Client) == reply, "{context}");
-        let sizes = |store: &Store| (store.size(), store.superseded_bytes(), store.keys());
+        let sizes = |store: &Store| (store.size(), store.keys());
         assert_eq!(sizes(lazy), sizes(eager), "{context}");
         for id in [1, 2] {
             assert!(lazy.leases().keys_after(id, b"").eq(eager.leases().keys_after(id, b"")), "{context}");

@@ -60,12 +60,14 @@ const HONOURED: &[Flag] = honoured! {
     "election-timeout" = "1000",
     /// Applied commands between two snapshots; see also --snapshot-bytes
     "snapshot-count" = "10000",
-    /// Synod: minimum bytes of applied commands between two snapshots [default: 64 MiB, more while overwritten values wait for compaction; with pbft 16 MiB]
+    /// Synod: minimum bytes of applied commands between two snapshots [default: 64 MiB; with pbft 16 MiB]
     "snapshot-bytes" = "",
     /// Maximum number of snapshot files to keep (0: unlimited); at least 2
     "max-snapshots" = "5",
     /// Size of the store that raises the NOSPACE alarm (0: 2 GiB, below 0: never)
     "quota-backend-bytes" = "0",
+    /// Synod: memory for long values that were read or written last [default: 32 MiB, at most 1/16 of the container's limit]
+    "value-cache-bytes" = "",
     /// Maximum number of operations in a transaction
     "max-txn-ops" = "128",
     /// Maximum size of a request, in bytes

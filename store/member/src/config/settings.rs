@@ -74,8 +74,6 @@ pub struct SnapshotSpacing {
     pub commands: u64,
     /// The least number of bytes of commands between snapshots; `None` for the protocol's default.
     pub bytes: Option<u64>,
-    /// Whether either was set by the user.
-    pub is_set: bool,
 }
 
 /// The longest `--election-timeout`, as in etcd.
@@ -156,7 +154,7 @@ impl SnapshotSpacing {
             "" => None,
             _ => Some(values.integer("snapshot-bytes", 1, i64::MAX)?.unsigned_abs()),
         };
-        Ok(SnapshotSpacing { commands, bytes, is_set: bytes.is_some() || values.is_set("snapshot-count") })
+        Ok(SnapshotSpacing { commands, bytes })
     }
 }
 

@@ -1,21 +1,27 @@
-//! How a member keeps its store small and sound: quota, automatic compaction, comparisons with other members.
+//! How a member keeps its store small and sound: quota, cache, automatic compaction, comparisons with other members.
 
 use std::time::Duration;
 
 use synod_front::values::{self, ConfigError};
+use synod_kv::values::Options;
 
 use super::values::{Values, one_of};
+use crate::memory;
 
 /// The largest `--quota-backend-bytes`.
 const BYTES_MAX: i64 = 1 << 62;
 /// The quota behind `--quota-backend-bytes=0`.
 const QUOTA_DEFAULT: u64 = 2 << 30;
+/// By default the cache takes at most this part of a container's memory.
+const CACHE_SHARE: u64 = 16;
 
 /// How a member keeps its store small and sound.
 #[derive(Clone, Copy, Debug)]
 pub struct Upkeep {
     /// The database size that raises the NOSPACE alarm; `None` for no limit.
     pub quota_bytes: Option<u64>,
+    /// The size of the cache of long values.
+    pub cache_bytes: usize,
     /// Automatic compaction.
     pub compaction: AutoCompaction,
     /// When members compare their data.
@@ -63,7 +69,14 @@ impl Upkeep {
                 false => Duration::ZERO,
             },
         };
-        Ok(Upkeep { quota_bytes, compaction: auto_compaction(values)?, corruption })
+        let cache_bytes = match values.get("value-cache-bytes") {
+            "" => memory::limit()
+                .map_or(u64::MAX, |limit| limit / CACHE_SHARE)
+                .min(Options::default().cache_bytes as u64),
+            _ => values.integer("value-cache-bytes", 0, BYTES_MAX)?.unsigned_abs(),
+        };
+        let cache_bytes = usize::try_from(cache_bytes).unwrap_or(usize::MAX);
+        Ok(Upkeep { quota_bytes, cache_bytes, compaction: auto_compaction(values)?, corruption })
     }
 }
 

@@ -3,6 +3,7 @@
 //! ```text
 //! DATA/member/identity       the member's IDs and peers (`crate::folder`)
 //! DATA/member/snapshot-*     snapshots; next to them `applied` and `lock`
+//! DATA/member/values-*       long values, which the snapshots refer to
 //! DATA/member/wal/log-*      the log, unless --wal-dir names another directory
 //! DATA/member/snap           a file where etcd needs a directory, so that etcd refuses to start here
 //! ```

@@ -37,12 +37,12 @@ pub(crate) fn stream_for_etcd(store: FrozenStore, term: u64, answer: Answer<Imag
     send(answer, move || {
         let mut writer = etcd::Image::of(store, term).writer();
         let bytes = loop {
-            if let Some(bytes) = writer.plan(VERSIONS_AT_ONCE) {
+            if let Some(bytes) = writer.plan(VERSIONS_AT_ONCE)? {
                 break bytes;
             }
         };
         let make = move |out: &mut dyn io::Write| {
-            std::iter::from_fn(|| writer.piece()).try_for_each(|piece| out.write_all(&piece))
+            std::iter::from_fn(|| writer.piece().transpose()).try_for_each(|piece| out.write_all(&piece?))
         };
         Ok((bytes, Box::new(make)))
     });

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
 use parking_lot::RwLock;
 use synod_core::{Audience, Command, Index, Machine, Merging, NodeId, Order, SnapshotRef, Stamp, Tuning};
@@ -10,32 +9,27 @@ use synod_front::backend::SharedStore;
 use synod_kv::Store;
 use synod_kv::op::Reply;
 use synod_kv::snapshot::{FrozenStore as Frozen, State};
+use synod_kv::values::Files;
 use synod_node::Application;
+
+use super::decoding::Decoding;
 
 /// The store as the replica's state machine; the services read it concurrently.
 pub(crate) struct SharedMachine {
     pub(crate) store: SharedStore,
-    /// A snapshot that a thread is decoding, because it will be restored.
-    ahead: Option<(Index, JoinHandle<io::Result<State>>)>,
+    pub(crate) decoding: Decoding,
 }
 
 impl SharedMachine {
     /// An empty store for this member, suited to the protocol's order.
-    pub(crate) fn new(order: Order, me: NodeId) -> SharedMachine {
+    pub(crate) fn new(order: Order, me: NodeId, files: Arc<Files>, decoding: Decoding) -> SharedMachine {
         let mut store = match order {
             Order::Total => Store::new(),
             Order::Causal => Store::convergent(me),
         };
         store.put_off_reads();
-        SharedMachine { store: Arc::new(RwLock::new(store)), ahead: None }
-    }
-
-    /// Starts to decode a snapshot that will probably be restored soon.
-    pub(crate) fn read_ahead(&mut self, source: SnapshotRef) {
-        let at = source.at;
-        let reading = std::thread::Builder::new().name("read-ahead".to_owned());
-        // If no thread can be started, it is decoded on demand.
-        self.ahead = reading.spawn(move || State::read(&source)).ok().map(|thread| (at, thread));
+        store.keep_values_in(files);
+        SharedMachine { store: Arc::new(RwLock::new(store)), decoding }
     }
 }
 
@@ -59,16 +53,22 @@ impl Machine for SharedMachine {
         Store::is_unknown(reply)
     }
 
+    fn is_unreadable(reply: &Reply) -> bool {
+        Store::is_unreadable(reply)
+    }
+
     fn freeze(&self) -> Frozen {
         self.store.read().freeze()
     }
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
-        let state = match self.ahead.take().filter(|(at, _)| *at == source.at) {
-            Some((_, thread)) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
-            None => State::read(source),
-        };
-        self.store.write().become_state(state?)
+        let files = self.store.read().files().cloned();
+        let state = self.decoding.take(source).map_or_else(|| State::read(source, files.as_ref()), Ok)?;
+        self.store.write().become_state(state)
+    }
+
+    fn for_peer(&self, snapshot: &SnapshotRef) -> io::Result<SnapshotRef> {
+        self.store.read().for_peer(snapshot)
     }
 
     fn taken_back(&mut self) {
@@ -81,12 +81,8 @@ impl Tuning for SharedMachine {
         self.store.write().expect(commands);
     }
 
-    fn is_one_write(&self, command: &Command) -> bool {
-        synod_kv::op::Op::key_of(&command.payload).is_some()
-    }
-
-    fn superseded_bytes(&self) -> u64 {
-        self.store.read().superseded_bytes()
+    fn wants_snapshot(&mut self) -> bool {
+        self.store.write().wants_snapshot()
     }
 }
 

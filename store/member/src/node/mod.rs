@@ -1,10 +1,11 @@
 //! The store on the engine: the handle for the services, and what surrounds it.
 //!
 //! [`Handle`] passes the services' requests to the engine. `service` is the store's part of the event loop, `machine` the
-//! store as its state machine, and `shared` what both sides use; `chores` has the background tasks.
+//! store as its state machine, and `shared` what both sides use; `chores` and `space` have the background tasks.
 
 pub(crate) mod chores;
 pub(crate) mod corruption;
+pub(crate) mod decoding;
 mod founder;
 pub(crate) mod image;
 pub(crate) mod joining;
@@ -14,6 +15,7 @@ mod payloads;
 mod peer_port;
 pub(crate) mod service;
 pub(crate) mod shared;
+pub(crate) mod space;
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};

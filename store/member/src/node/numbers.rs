@@ -18,6 +18,7 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
     let flag = u8::from;
     let leads = standing.leader == Some(shared.identity.member);
     let learner = engine.members().learners.contains(&shared.identity.member);
+    let values = shared.store.read().files().map(|files| files.numbers()).unwrap_or_default();
     unlabelled! { page;
         /// Whether or not a leader exists. 1 is existence, 0 is not.
         gauge "etcd_server_has_leader" = flag(!standing.lacks_leader);
@@ -58,6 +59,16 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         histogram "etcd_disk_backend_snapshot_duration_seconds" = &disk.snapshot_save;
         /// Total number of bytes written in WAL.
         counter "etcd_disk_wal_write_bytes_total" = disk.log_bytes.load(Relaxed);
+        /// The size of the files of long values, after compression.
+        gauge "synod_values_file_bytes" = values.file_bytes;
+        /// The size of the long values in the cache.
+        gauge "synod_values_cached_bytes" = values.cached_bytes;
+        /// The size of the long values that wait in memory to be written to their file.
+        gauge "synod_values_unsealed_bytes" = values.unsealed_bytes;
+        /// Blocks of values that were read from a file.
+        counter "synod_values_block_reads_total" = values.blocks_read;
+        /// Blocks of values that could not be read, or were damaged.
+        counter "synod_values_read_failures_total" = values.reads_failed;
     }
 
     let peers = engine.peer_numbers();

@@ -10,7 +10,9 @@ use synod_front::backend::Waiter;
 use synod_front::background;
 use synod_front::outcome::Outcome;
 use synod_net::Address;
+use synod_replica::Piece;
 
+use super::decoding::Decoding;
 use super::machine::SharedMachine;
 use super::shared::Shared;
 use crate::folder::Membership;
@@ -23,6 +25,8 @@ pub(crate) struct StoreService {
     membership: Membership,
     /// The earliest time for the next wake-up of watch streams.
     wake_at: Time,
+    /// Set if peers' snapshots are decoded while they arrive.
+    decoding: Option<Decoding>,
 }
 
 /// What the identity file knows of the peers.
@@ -35,8 +39,12 @@ pub(crate) fn known_peers(membership: &Membership) -> KnownPeers {
 }
 
 impl StoreService {
-    pub(crate) fn new(shared: Arc<Shared>, membership: Membership) -> StoreService {
-        StoreService { shared, membership, wake_at: Time::ZERO }
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        membership: Membership,
+        decoding: Option<Decoding>,
+    ) -> StoreService {
+        StoreService { shared, membership, wake_at: Time::ZERO, decoding }
     }
 }
 
@@ -71,6 +79,10 @@ impl Service for StoreService {
         self.membership.levels.clone_from(&peers.levels);
         let membership = self.membership.clone();
         Some(Box::new(move || membership.save().map_err(std::io::Error::other)))
+    }
+
+    fn arriving(&mut self, piece: &Piece) -> Option<Job> {
+        self.decoding.as_ref()?.feed(piece, self.shared.store.read().files())
     }
 
     /// Wakes the watch streams with events. After many of them, commands are processed first, so that their events

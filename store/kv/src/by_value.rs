@@ -1,0 +1,66 @@
+//! Sorts versions by their values in bounded memory: by a first piece of each, and the ties by the next piece.
+
+use crate::arena::{Arena, At};
+use crate::error::OpError;
+
+/// The size of all pieces that are compared at a time, and the least size of one.
+const PIECES_BYTES: usize = 16 << 20;
+const PIECE_BYTES_MIN: usize = 32;
+
+/// Sorts stably; waits for the disk.
+pub(crate) fn sort(arena: &Arena, versions: &mut [At], descends: bool) -> Result<(), OpError> {
+    sort_within(arena, versions, descends, PIECES_BYTES)
+}
+
+fn sort_within(arena: &Arena, versions: &mut [At], descends: bool, bytes: usize) -> Result<(), OpError> {
+    // Stretches of versions whose values are equal up to an offset.
+    let mut open = vec![(0..versions.len(), 0)];
+    while let Some((stretch, offset)) = open.pop() {
+        let length = (bytes / stretch.len().max(1)).max(PIECE_BYTES_MIN);
+        let piece = |value: &[u8]| Box::<[u8]>::from(&value[offset..value.len().min(offset + length)]);
+        let pieces = versions[stretch.clone()]
+            .iter()
+            .map(|at| Ok((arena.with_value(&arena.record(*at), piece)?, *at)));
+        let mut pieces: Vec<_> = pieces.collect::<Result<_, OpError>>()?;
+        pieces.sort_by(|(one, _), (other, _)| if descends { other.cmp(one) } else { one.cmp(other) });
+        let mut start = stretch.start;
+        for ties in pieces.chunk_by(|(one, _), (other, _)| one == other) {
+            let end = start + ties.len();
+            versions[start..end].iter_mut().zip(ties).for_each(|(place, (_, at))| *place = *at);
+            if ties.len() > 1 && ties[0].0.len() == length {
+                open.push((start..end, offset + length));
+            }
+            start = end;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_core::Rng;
+
+    use super::*;
+    use crate::arena::Rev;
+    use crate::record::KeyValue;
+
+    /// Values that differ late, or not at all, are ordered as by one stable sort of the whole values.
+    #[test]
+    fn pieces_give_the_order_of_whole_values() {
+        let (mut arena, mut rng) = (Arena::new(None), Rng::new(1));
+        let mut append = |main| {
+            let mut value = vec![0; 32 * rng.below(5) as usize];
+            value.extend((0..rng.below(3)).map(|_| rng.below(2) as u8));
+            let pair = KeyValue { key: b"k", value: &value, ..KeyValue::default() };
+            (arena.append(Rev { main, sub: 0 }, false, &pair).0, value.clone())
+        };
+        let written: Vec<_> = (2..300).map(&mut append).collect();
+        for descends in [false, true] {
+            let mut expected = written.clone();
+            expected.sort_by(|(_, one), (_, other)| if descends { other.cmp(one) } else { one.cmp(other) });
+            let mut versions: Vec<At> = written.iter().map(|(at, _)| *at).collect();
+            sort_within(&arena, &mut versions, descends, 0).expect("they are in memory");
+            assert!(versions.iter().eq(expected.iter().map(|(at, _)| at)));
+        }
+    }
+}

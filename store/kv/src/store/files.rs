@@ -1,0 +1,78 @@
+//! The store's side of the files that hold its long values: reclaiming their space, and asking for the snapshot that
+//! lets the old files go. No reply depends on any of it.
+
+use std::io;
+use std::sync::Arc;
+
+use synod_values::{Files, Reclaimed, Values};
+
+use super::Store;
+use crate::view::View;
+
+/// Compactions must have removed this much, and twice what a snapshot writes, before they are a reason for one.
+const STALE_BYTES_MIN: u64 = 32 << 20;
+
+/// What compactions have left to do.
+#[derive(Debug, Default)]
+pub(super) struct Upkeep {
+    pub(super) is_reclaim_due: bool,
+    /// The size of the versions that were removed since a snapshot was last asked for.
+    pub(super) stale_bytes: u64,
+    pub(super) wants_snapshot: bool,
+}
+
+/// The work of freeing the files' space after a compaction, for another thread.
+#[derive(Debug)]
+pub struct Reclaim(View);
+
+impl Reclaim {
+    /// Rewrites the files that hold mostly compacted values, for [`Store::reclaimed`]. Waits for the disk.
+    #[must_use]
+    pub fn run(self) -> Reclaimed {
+        let View { arena, index, .. } = &self.0;
+        arena.values.reclaim(|| {
+            let versions = index.slots(index.first(), index.end()).flat_map(|(_, slot)| slot.versions());
+            let stubs = versions.map(|at| arena.record(at)).filter(|record| record.inline().is_none());
+            stubs.map(|record| (record.rev(), record.value_len()))
+        })
+    }
+}
+
+impl Store {
+    /// Keeps long values in these files. The store must be empty.
+    pub fn keep_values_in(&mut self, files: Arc<Files>) {
+        assert_eq!(self.size_held(), 0, "the store is empty");
+        self.mvcc.view.arena.values = Values::new(Some(files));
+    }
+
+    /// The files of its long values.
+    #[must_use]
+    pub fn files(&self) -> Option<&Arc<Files>> {
+        self.mvcc.view.arena.values.files()
+    }
+
+    /// The work that a compaction has left, once its versions are out of memory.
+    pub fn take_reclaim(&mut self) -> Option<Reclaim> {
+        let is_due = !self.is_scrubbing() && std::mem::take(&mut self.upkeep.is_reclaim_due);
+        is_due.then(|| Reclaim(self.mvcc.view.clone()))
+    }
+
+    /// Takes the result of that work.
+    pub fn reclaimed(&mut self, reclaimed: &Reclaimed) {
+        let arena = &mut self.mvcc.view.arena;
+        arena.values.replace(reclaimed);
+        let is_linked = arena.values.files().is_some_and(|files| files.are_linked());
+        let written = arena.bytes_held() as u64 + if is_linked { 0 } else { arena.values.bytes() };
+        if self.upkeep.stale_bytes >= STALE_BYTES_MIN.max(2 * written) {
+            (self.upkeep.stale_bytes, self.upkeep.wants_snapshot) = (0, true);
+        }
+    }
+
+    /// Reads every long value from the disk, and checks it.
+    ///
+    /// # Errors
+    /// For the first block that cannot be read, or is damaged.
+    pub fn verify_values(&self) -> io::Result<()> {
+        self.mvcc.view.arena.values.verify()
+    }
+}

@@ -1,0 +1,91 @@
+//! Replies that the thread which applies commands has left incomplete: reads of many keys, and values that are on disk.
+
+use std::sync::Arc;
+
+use crate::error::OpError;
+use crate::op::{OpReply, PutReply, RangeReply, RangeRequest, TxnOpReply, TxnReply};
+use crate::view::View;
+
+/// A deferred read of a transaction: the request, and the state at that point.
+#[derive(Clone, Debug)]
+pub struct Unread {
+    pub(crate) view: Arc<View>,
+    pub(crate) request: RangeRequest,
+    pub(crate) revision: i64,
+    pub(crate) now: i64,
+}
+
+impl Unread {
+    fn read(&self) -> Result<RangeReply, OpError> {
+        self.view.range_reply(&self.request, self.revision, self.now, true)
+    }
+}
+
+impl PartialEq for Unread {
+    fn eq(&self, other: &Unread) -> bool {
+        self.read() == other.read()
+    }
+}
+
+impl Eq for Unread {}
+
+impl PutReply {
+    fn read(&mut self) -> Result<(), OpError> {
+        self.prev_kv.as_mut().map_or(Ok(()), |pair| self.holes.fill(pair))
+    }
+}
+
+impl TxnReply {
+    /// As [`OpReply::is_unread`].
+    #[must_use]
+    pub fn is_unread(&self) -> bool {
+        self.responses.iter().any(|response| match response {
+            TxnOpReply::Unread(_) => true,
+            TxnOpReply::Txn(inner) => inner.is_unread(),
+            TxnOpReply::Range(range) => range.kvs.is_unread(),
+            TxnOpReply::Put(put) => !put.holes.is_empty(),
+            TxnOpReply::DeleteRange(delete) => delete.prev_kvs.is_unread(),
+        })
+    }
+
+    /// As [`OpReply::read`].
+    ///
+    /// # Errors
+    /// [`OpError::Unreadable`].
+    pub fn read(&mut self) -> Result<(), OpError> {
+        self.responses.iter_mut().try_for_each(|response| match response {
+            TxnOpReply::Unread(unread) => unread.read().map(|range| *response = TxnOpReply::Range(range)),
+            TxnOpReply::Txn(inner) => inner.read(),
+            TxnOpReply::Range(range) => range.kvs.read(),
+            TxnOpReply::Put(put) => put.read(),
+            TxnOpReply::DeleteRange(delete) => delete.prev_kvs.read(),
+        })
+    }
+}
+
+impl OpReply {
+    /// Whether it must be [read](OpReply::read) before it is used; only from a store with
+    /// [`Store::put_off_reads`](crate::Store::put_off_reads).
+    #[must_use]
+    pub fn is_unread(&self) -> bool {
+        match self {
+            OpReply::Put(put) => !put.holes.is_empty(),
+            OpReply::DeleteRange(delete) => delete.prev_kvs.is_unread(),
+            OpReply::Txn(txn) => txn.is_unread(),
+            _ => false,
+        }
+    }
+
+    /// Completes the reply from the state that it belongs to. May take long, and wait for the disk.
+    ///
+    /// # Errors
+    /// [`OpError::Unreadable`].
+    pub fn read(&mut self) -> Result<(), OpError> {
+        match self {
+            OpReply::Put(put) => put.read(),
+            OpReply::DeleteRange(delete) => delete.prev_kvs.read(),
+            OpReply::Txn(txn) => txn.read(),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,341 @@
+//! The record of one version, in memory and in snapshots; its size and its digest.
+//!
+//! A record: varint(stored length * 4 + kind), varint(sub revision), for kinds 1 and 3 one more varint, CRC-32C of the
+//! whole pair, the stored pair. Everything needed of a superseded version is in its first bytes.
+//!
+//! | kind | | one more varint | stored |
+//! |---|---|---|---|
+//! | 0, 2 | a put without and with a lease | | the whole pair |
+//! | 1 | a tombstone | the main revision, which a put has in its pair | only the key, as in etcd |
+//! | 3 | a *stub*: a put whose value is in a file | the value's length * 2 + has a lease | the pair without its value |
+
+use bytes::{BufMut, BytesMut};
+
+use crate::arena::Rev;
+use crate::record::{KeyValue, TAG_VALUE, put_varint, take_slice, take_varint, varint_len};
+
+/// A record, parsed as far as is cheap.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Record<'a> {
+    /// The change's number within its write.
+    pub(crate) sub: u32,
+    /// A tombstone's main revision; 0 for a put, whose pair holds it.
+    tombstone_main: i64,
+    /// Whether it marks a deletion.
+    pub(crate) tombstone: bool,
+    /// Whether the pair has a lease.
+    leased: bool,
+    crc: u32,
+    /// The length of a stub's value; 0 for other records.
+    apart: u32,
+    /// The encoded pair, for a stub without its value.
+    kv: &'a [u8],
+}
+
+/// The fields before a pair.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Header {
+    rev: Rev,
+    tombstone: bool,
+    leased: bool,
+    crc: u32,
+    apart: u32,
+    /// The length of the stored pair.
+    length: usize,
+}
+
+const STUB: u64 = 3;
+
+impl Header {
+    fn head(&self) -> u64 {
+        let kind =
+            if self.apart > 0 { STUB } else { u64::from(self.leased) << 1 | u64::from(self.tombstone) };
+        (self.length as u64) << 2 | kind
+    }
+
+    /// The number that tombstones and stubs have in addition.
+    fn extra(&self) -> Option<u64> {
+        match self.apart {
+            0 => self.tombstone.then_some(self.rev.main as u64),
+            apart => Some(u64::from(apart) << 1 | u64::from(self.leased)),
+        }
+    }
+
+    /// The size of the whole record.
+    pub(crate) fn record_len(&self) -> usize {
+        let numbers =
+            varint_len(self.head()) + varint_len(self.rev.sub.into()) + self.extra().map_or(0, varint_len);
+        numbers + CRC_BYTES + self.length
+    }
+
+    fn encode(&self, out: &mut impl BufMut) {
+        put_varint(out, self.head());
+        put_varint(out, self.rev.sub.into());
+        if let Some(extra) = self.extra() {
+            put_varint(out, extra);
+        }
+        out.put_u32_le(self.crc);
+    }
+
+    /// The header of a pair, without its checksum.
+    #[inline]
+    pub(crate) fn of(rev: Rev, tombstone: bool, pair: &KeyValue<'_>) -> Header {
+        Header { rev, tombstone, leased: pair.lease != 0, crc: 0, apart: 0, length: pair.encoded_len() }
+    }
+
+    /// The header of a pair's stub, without its checksum.
+    pub(crate) fn of_stub(rev: Rev, pair: &KeyValue<'_>) -> Header {
+        let apart = u32::try_from(pair.value.len()).expect("a command is shorter than 4 GiB");
+        Header { apart, ..Header::of(rev, false, &KeyValue { value: b"", ..*pair }) }
+    }
+
+    /// Appends the whole record; returns its size and digest.
+    #[inline]
+    pub(crate) fn write_record(&self, pair: &KeyValue<'_>, out: &mut Vec<u8>) -> Accounts {
+        // The checksum covers bytes that are written after it, so it is filled in at the end.
+        self.encode(out);
+        let start = out.len();
+        let crc = if self.apart == 0 {
+            pair.encode(out);
+            crc32c::crc32c(&out[start..])
+        } else {
+            KeyValue { value: b"", ..*pair }.encode(out);
+            checksum_with(&out[start..], pair.value)
+        };
+        out[start - CRC_BYTES..start].copy_from_slice(&crc.to_le_bytes());
+        accounts(self.rev, self.tombstone, crc, self.length + field_len(self.apart))
+    }
+}
+
+/// What a value of this length adds to a pair.
+#[inline]
+fn field_len(length: u32) -> usize {
+    if length == 0 { 0 } else { 1 + varint_len(length.into()) + length as usize }
+}
+
+/// The parts of a pair without a value: before and after the place of one.
+fn split(bare: &[u8]) -> (&[u8], &[u8]) {
+    let mut after = bare;
+    KeyValue::parse_head(&mut after).expect("the arena holds pairs that it encoded or checked itself");
+    bare.split_at(bare.len() - after.len())
+}
+
+/// The checksum of a pair without a value, if it had this one.
+fn checksum_with(bare: &[u8], value: &[u8]) -> u32 {
+    let ((before, after), mut field) = (split(bare), [TAG_VALUE; 11]);
+    put_varint(&mut &mut field[1..], value.len() as u64);
+    let field = &field[..=varint_len(value.len() as u64)];
+    [before, field, value, after].into_iter().fold(0, crc32c::crc32c_append)
+}
+
+const CRC_BYTES: usize = 4;
+
+impl<'a> Record<'a> {
+    // Returned through memory, its fields stall the loads that copy them.
+    #[inline(always)]
+    pub(crate) fn parse(bytes: &mut &'a [u8]) -> Option<Record<'a>> {
+        let head = take_varint(bytes)?;
+        let sub = u32::try_from(take_varint(bytes)?).ok()?;
+        let extra = if head & 1 != 0 { take_varint(bytes)? } else { 0 };
+        let (crc, rest) = bytes.split_first_chunk::<CRC_BYTES>()?;
+        let (kv, rest) = rest.split_at_checked(usize::try_from(head >> 2).ok()?)?;
+        *bytes = rest;
+        let crc = u32::from_le_bytes(*crc);
+        if head & STUB == STUB {
+            let apart = u32::try_from(extra >> 1).ok().filter(|apart| *apart > 0)?;
+            return Some(Record {
+                sub,
+                tombstone_main: 0,
+                tombstone: false,
+                leased: extra & 1 != 0,
+                crc,
+                apart,
+                kv,
+            });
+        }
+        let (tombstone, leased) = (head & 1 != 0, head & 2 != 0);
+        Some(Record { sub, tombstone_main: i64::try_from(extra).ok()?, tombstone, leased, crc, apart: 0, kv })
+    }
+
+    /// The longest header.
+    pub(crate) const HEADER_BYTES_MAX: usize = 30 + CRC_BYTES;
+
+    /// The length of the record at the start of `bytes`, header included, if the whole header is there.
+    pub(crate) fn length(bytes: &[u8]) -> Option<usize> {
+        let mut rest = bytes;
+        let head = take_varint(&mut rest)?;
+        take_varint(&mut rest)?;
+        if head & 1 != 0 {
+            take_varint(&mut rest)?;
+        }
+        (bytes.len() - rest.len() + CRC_BYTES).checked_add(usize::try_from(head >> 2).ok()?)
+    }
+
+    /// Parses a record from a snapshot; `None` unless it is exactly what the arena would have written.
+    pub(crate) fn parse_checked(mut bytes: &'a [u8]) -> Option<(Record<'a>, KeyValue<'a>)> {
+        let length = bytes.len();
+        let record = Record::parse(&mut bytes).filter(|_| bytes.is_empty())?;
+        let pair = KeyValue::parse(record.kv)?;
+        let numbers = [pair.create, pair.modified, pair.version];
+        let sound = match record.tombstone {
+            true => {
+                numbers == [0; 3] && pair.value.is_empty() && pair.lease == 0 && record.tombstone_main > 1
+            }
+            false => {
+                numbers.iter().all(|number| *number > 0) && pair.create <= pair.modified && pair.modified > 1
+            }
+        };
+        let exact = record.raw_len() == length
+            && pair.encoded_len() == record.kv.len()
+            && record.leased == (pair.lease != 0)
+            && if record.apart > 0 { pair.value.is_empty() } else { record.crc == crc32c::crc32c(record.kv) }
+            && !pair.key.is_empty();
+        (sound && exact).then_some((record, pair))
+    }
+
+    /// The lease of the pair; 0 for none.
+    pub(crate) fn lease(&self) -> i64 {
+        if self.leased { self.stored().lease } else { 0 }
+    }
+
+    /// The encoded pair, unless this is a stub.
+    #[inline]
+    pub(crate) fn inline(&self) -> Option<&'a [u8]> {
+        (self.apart == 0).then_some(self.kv)
+    }
+
+    /// The length of the whole encoded pair.
+    #[inline]
+    pub(crate) fn pair_len(&self) -> usize {
+        self.kv.len() + field_len(self.apart)
+    }
+
+    /// The CRC-32C of the whole encoded pair.
+    pub(crate) fn crc(&self) -> u32 {
+        self.crc
+    }
+
+    pub(crate) fn value_len(&self) -> usize {
+        if self.apart > 0 { self.apart as usize } else { self.stored().value.len() }
+    }
+
+    /// Whether a stub's length and checksum fit this value.
+    pub(crate) fn has_value(&self, value: &[u8]) -> bool {
+        value.len() == self.apart as usize && checksum_with(self.kv, value) == self.crc
+    }
+
+    /// Appends what a stub's whole pair has before the bytes of its value.
+    pub(crate) fn put_before_value(&self, out: &mut BytesMut) {
+        out.put_slice(split(self.kv).0);
+        out.put_u8(TAG_VALUE);
+        put_varint(out, self.apart.into());
+    }
+
+    /// What it has after them.
+    pub(crate) fn after_value(&self) -> &'a [u8] {
+        split(self.kv).1
+    }
+
+    /// The stored pair: a stub's has an empty value.
+    pub(crate) fn stored(&self) -> KeyValue<'a> {
+        KeyValue::parse(self.kv).expect("the arena holds pairs that it encoded or checked itself")
+    }
+
+    /// The pair without its value and lease, which may lie in memory that is not cached.
+    pub(crate) fn numbers(&self) -> KeyValue<'a> {
+        KeyValue::parse_head(&mut { self.kv })
+            .expect("the arena holds pairs that it encoded or checked itself")
+    }
+
+    #[inline]
+    pub(crate) fn key(&self) -> &'a [u8] {
+        let mut rest = &self.kv[1..];
+        take_slice(&mut rest).expect("the arena holds pairs that it encoded or checked itself")
+    }
+
+    pub(crate) fn main(&self) -> i64 {
+        if self.tombstone {
+            return self.tombstone_main;
+        }
+        let mut rest = &self.kv[1..];
+        let main = take_slice(&mut rest).and_then(|_| {
+            // create_revision and mod_revision follow the key, and neither is ever 0.
+            rest = rest.get(1..)?;
+            take_varint(&mut rest)?;
+            rest = rest.get(1..)?;
+            take_varint(&mut rest)
+        });
+        main.expect("the arena holds pairs that it encoded or checked itself") as i64
+    }
+
+    pub(crate) fn rev(&self) -> Rev {
+        Rev { main: self.main(), sub: self.sub }
+    }
+
+    fn header(&self) -> Header {
+        let Record { sub, tombstone_main, tombstone, leased, crc, apart, kv } = *self;
+        Header { rev: Rev { main: tombstone_main, sub }, tombstone, leased, crc, apart, length: kv.len() }
+    }
+
+    /// The header that it has with its value.
+    fn whole_header(&self) -> Header {
+        Header { apart: 0, length: self.pair_len(), ..self.header() }
+    }
+
+    /// The size of the record in its chunk.
+    pub(crate) fn raw_len(&self) -> usize {
+        self.header().record_len()
+    }
+
+    /// The size that the record has with its value.
+    pub(crate) fn whole_len(&self) -> usize {
+        self.whole_header().record_len()
+    }
+
+    /// Appends the header that it has with its value.
+    pub(crate) fn put_whole_header(&self, out: &mut BytesMut) {
+        self.whole_header().encode(out);
+    }
+
+    /// The size and digest of this version; `main` is its main revision, which takes some work to find.
+    pub(crate) fn accounts_at(&self, main: i64) -> Accounts {
+        accounts(Rev { main, sub: self.sub }, self.tombstone, self.crc, self.pair_len())
+    }
+}
+
+/// The size and the digest of versions: of one, or the sum of all.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Accounts {
+    pub(crate) size: u64,
+    pub(crate) digest: u64,
+}
+
+/// The size of a version is that of its pair plus a fixed overhead; the digest is a hash of its identity.
+fn accounts(rev: Rev, tombstone: bool, crc: u32, length: usize) -> Accounts {
+    let content = u64::from(crc) << 32 | length as u64;
+    let digest = mix(
+        mix(content ^ u64::from(tombstone)).wrapping_add(mix(rev.main as u64 ^ u64::from(rev.sub) << 40))
+    );
+    Accounts { size: version_size(length), digest }
+}
+
+/// The size of a version whose pair has this length.
+pub(crate) fn version_size(length: usize) -> u64 {
+    length as u64 + VERSION_OVERHEAD_BYTES
+}
+
+/// The size of a key's tombstone.
+pub(crate) fn tombstone_size(key: &[u8]) -> u64 {
+    version_size(KeyValue { key, ..KeyValue::default() }.encoded_len())
+}
+
+/// The rough overhead of a version: header, index, allocator.
+const VERSION_OVERHEAD_BYTES: u64 = 32;
+
+/// Scatters a number's bits (the finaliser of splitmix64).
+pub(crate) fn mix(mut z: u64) -> u64 {
+    z = z.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    z ^ (z >> 31)
+}

@@ -1,0 +1,58 @@
+//! The memory of this process: how much it may use, and giving back what it no longer does.
+
+use std::path::Path;
+
+/// The memory limit of this process's control group, as in a container; `None` without one.
+pub(crate) fn limit() -> Option<u64> {
+    limit_in(Path::new("/sys/fs/cgroup"), &std::fs::read_to_string("/proc/self/cgroup").ok()?)
+}
+
+/// The lowest limit of the groups that `/proc/self/cgroup` names, and of their parents.
+fn limit_in(root: &Path, groups: &str) -> Option<u64> {
+    let of_line = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        let (root, file) = match controllers {
+            "" => (root.to_owned(), "memory.max"),
+            "memory" => (root.join("memory"), "memory.limit_in_bytes"),
+            _ => return None,
+        };
+        let read =
+            |group: &Path| std::fs::read_to_string(root.join(group).join(file)).ok()?.trim().parse().ok();
+        Path::new(group.trim_start_matches('/')).ancestors().filter_map(read).min()
+    };
+    groups.lines().filter_map(of_line).min()
+}
+
+/// Returns free pages to the system. glibc keeps those that lie below a used one; other allocators need no reminder.
+pub(crate) fn give_back() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    {
+        // SAFETY: this is glibc's declaration, and any thread may call the function with any number.
+        unsafe extern "C" {
+            safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
+        }
+        malloc_trim(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Both versions of control groups: the own group, a parent with a lower limit, and a container that sees only its own.
+    #[test]
+    fn the_lowest_limit_counts() {
+        let root = tempfile::tempdir().unwrap();
+        let set = |file: &str, text: &str| {
+            let path = root.path().join(file);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        };
+        set("pods/one/memory.max", "max\n");
+        assert_eq!(limit_in(root.path(), "0::/pods/one\n"), None);
+        set("pods/memory.max", "1000\n");
+        assert_eq!(limit_in(root.path(), "0::/pods/one\n"), Some(1000));
+        set("memory/memory.limit_in_bytes", "500\n");
+        assert_eq!(limit_in(root.path(), "5:cpu:/a\n4:memory:/docker/abc\n"), Some(500));
+    }
+}

@@ -1,0 +1,68 @@
+//! Keeps memory and disk small: seals long values, and gives back what compactions have freed.
+
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use synod_core::Index;
+use synod_front::backend::Backend;
+use synod_front::background::run_long;
+use synod_kv::store::Reclaim;
+use synod_kv::values::Files;
+
+use super::Handle;
+use super::decoding::Decoding;
+use crate::memory;
+
+/// How often the member looks for space to give back.
+const EVERY: Duration = Duration::from_millis(500);
+
+/// The thread that writes long values to their files. Dropping this ends it.
+pub(crate) struct Sealer {
+    files: Arc<Files>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Sealer {
+    /// Starts the thread. It has the event loop's priority, because the loop takes over its work if it falls behind.
+    pub(crate) fn start(name: &str, files: &Arc<Files>) -> std::io::Result<Sealer> {
+        let (thread, theirs) = (std::thread::Builder::new().name(format!("seal-{name}")), files.clone());
+        Ok(Sealer { thread: Some(thread.spawn(move || theirs.keep_sealing())?), files: files.clone() })
+    }
+}
+
+impl Drop for Sealer {
+    fn drop(&mut self) {
+        self.files.close();
+        // The files keep the data directory locked. The panic hook has reported a panic already.
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+/// Reclaims the space of compacted values, deletes the files that no snapshot needs any more, and returns free memory.
+pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decoding) {
+    loop {
+        tokio::time::sleep(EVERY).await;
+        let reclaim = node.store().write().take_reclaim();
+        let reclaimed = match reclaim {
+            Some(reclaim) => run_long(|| Reclaim::run(reclaim)).await.ok(),
+            None => None,
+        };
+        if let Some(reclaimed) = &reclaimed {
+            node.store().write().reclaimed(reclaimed);
+            // The store may want a snapshot now.
+            node.nudge();
+        }
+        let (files, decoding, applied) = (files.clone(), decoding.clone(), Index(node.standing().applied));
+        let sweeping = run_long(move || {
+            decoding.forget_before(applied);
+            if reclaimed.map(drop).is_some() {
+                memory::give_back();
+            }
+            files.sweep()
+        });
+        if let Ok(Err(error)) = sweeping.await {
+            tracing::warn!(%error, "cannot delete old files of values; they remain until the next start");
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Blocks: some values with their revisions, compressed together.
+//!
+//! ```text
+//! plain:   (main revision i64 · sub revision u32 · length u32 · value), repeated
+//! stored:  CRC-32C u32 · length of the frame u32 · plain length u32 · one Zstandard frame
+//! ```
+//!
+//! Numbers are little-endian. The checksum covers the block's file number and offset, and all bytes after it: a block in
+//! the wrong place is damaged.
+
+use std::cell::RefCell;
+use std::io;
+
+use bytes::Bytes;
+use zstd::bulk::{Compressor, Decompressor};
+
+use crate::Rev;
+
+/// What a value takes in a plain block, besides its own bytes.
+pub(crate) const ENTRY_BYTES: usize = 16;
+const HEADER_BYTES: usize = 12;
+/// The fastest level with entropy coding, which short texts need most.
+const LEVEL: i32 = 1;
+
+thread_local! {
+    static COMPRESSOR: RefCell<Compressor<'static>> = RefCell::default();
+    static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
+}
+
+/// A block that is not compressed.
+#[derive(Clone, Debug)]
+pub(crate) struct Plain {
+    pub(crate) last: Rev,
+    pub(crate) bytes: Bytes,
+}
+
+/// Appends a value to a plain block.
+pub(crate) fn put(plain: &mut Vec<u8>, rev: Rev, value: &[u8]) {
+    let length = u32::try_from(value.len()).expect("a command is shorter than 4 GiB");
+    plain.extend_from_slice(&rev.main.to_le_bytes());
+    plain.extend_from_slice(&rev.sub.to_le_bytes());
+    plain.extend_from_slice(&length.to_le_bytes());
+    plain.extend_from_slice(value);
+}
+
+/// The value of a revision in a plain block.
+pub(crate) fn find(mut plain: &[u8], rev: Rev) -> Option<&[u8]> {
+    loop {
+        let (main, rest) = plain.split_first_chunk()?;
+        let (sub, rest) = rest.split_first_chunk()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let (value, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        if (i64::from_le_bytes(*main), u32::from_le_bytes(*sub)) == (rev.main, rev.sub) {
+            return Some(value);
+        }
+        plain = rest;
+    }
+}
+
+fn checksum(file: u64, offset: u64, bytes: &[u8]) -> [u8; 4] {
+    let place = crc32c::crc32c_append(crc32c::crc32c(&file.to_le_bytes()), &offset.to_le_bytes());
+    crc32c::crc32c_append(place, bytes).to_le_bytes()
+}
+
+/// Appends the stored form of a block that will be at this offset of this file.
+pub(crate) fn pack(plain: &[u8], file: u64, offset: u64, out: &mut Vec<u8>) -> io::Result<()> {
+    let start = out.len();
+    out.resize(start + HEADER_BYTES + zstd::zstd_safe::compress_bound(plain.len()), 0);
+    let frame = COMPRESSOR.with_borrow_mut(|compressor| {
+        compressor.set_compression_level(LEVEL)?;
+        compressor.compress_to_buffer(plain, &mut out[start + HEADER_BYTES..])
+    })?;
+    out.truncate(start + HEADER_BYTES + frame);
+    let block = &mut out[start..];
+    block[4..8].copy_from_slice(&(frame as u32).to_le_bytes());
+    block[8..12].copy_from_slice(&(plain.len() as u32).to_le_bytes());
+    let sum = checksum(file, offset, &block[4..]);
+    block[..4].copy_from_slice(&sum);
+    Ok(())
+}
+
+/// The plain form of a stored block; `None` if it is damaged.
+pub(crate) fn unpack(stored: &[u8], file: u64, offset: u64, plain_bytes: usize) -> Option<Bytes> {
+    let (header, frame) = stored.split_at_checked(HEADER_BYTES)?;
+    if header[..4] != checksum(file, offset, &stored[4..])
+        || header[8..] != (plain_bytes as u32).to_le_bytes()
+    {
+        return None;
+    }
+    let plain =
+        DECOMPRESSOR.with_borrow_mut(|decompressor| decompressor.decompress(frame, plain_bytes)).ok()?;
+    (plain.len() == plain_bytes).then(|| plain.into())
+}

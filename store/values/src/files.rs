@@ -1,0 +1,334 @@
+//! The segments of one member: sealing runs, and deleting the files that nothing needs.
+//!
+//! A run counts as sealed only when its blocks and its file's name are synced. After any failure the run stays in memory
+//! and the file gets no more blocks, so a failed sync is never repeated.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use std::{fmt, io};
+
+use parking_lot::{Condvar, Mutex};
+use synod_core::Index;
+use synod_wal::Disk;
+
+use crate::block;
+use crate::cache::Cache;
+use crate::run::{Block, Run, Sealed};
+use crate::scratch::Scratch;
+use crate::segment::{self, HEADER, Segment, Shared, within};
+
+/// Runs that share one sync when sealing is behind.
+const RUNS_AT_ONCE: usize = 4;
+/// The pause after sealing has failed.
+const SEAL_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// With more snapshots than this on record, a sweep asks the disk which are left.
+const SNAPSHOTS_MAX: usize = 4;
+
+/// Sizes and choices. Files that were written with any of them can be read with any other.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// Shorter values stay in memory, next to their keys.
+    pub value_bytes_min: usize,
+    /// A block ends with the value that makes it this long. Longer ones compress better, and take longer to read.
+    pub block_bytes: usize,
+    /// The same for a run.
+    pub run_bytes: usize,
+    /// The same for a segment, after compression.
+    pub segment_bytes: u64,
+    /// With more bytes waiting for their seal, the thread that appends values seals them.
+    pub unsealed_bytes_max: u64,
+    /// The size of the cache.
+    pub cache_bytes: usize,
+    /// Whether snapshots name sealed runs. Otherwise they hold all values, and are the same on every member.
+    pub are_linked: bool,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            value_bytes_min: 384,
+            block_bytes: 16 << 10,
+            run_bytes: 1 << 20,
+            segment_bytes: 32 << 20,
+            unsealed_bytes_max: 32 << 20,
+            cache_bytes: 32 << 20,
+            are_linked: true,
+        }
+    }
+}
+
+/// Figures for metrics.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Numbers {
+    /// The size of all segments.
+    pub file_bytes: u64,
+    /// The size of the blocks in the cache.
+    pub cached_bytes: u64,
+    /// The size of the full runs that wait for their seal.
+    pub unsealed_bytes: u64,
+    /// Blocks that were read from a segment.
+    pub blocks_read: u64,
+    /// Blocks that could not be read, or were damaged.
+    pub reads_failed: u64,
+}
+
+/// The segments and the cache of one member.
+pub struct Files {
+    pub(crate) options: Options,
+    disk: Arc<dyn Disk>,
+    pub(crate) shared: Arc<Shared>,
+    queue: Mutex<Queue>,
+    queued: Condvar,
+    /// The segment for new values; locked while runs are sealed.
+    fresh: Mutex<Option<Arc<Segment>>>,
+    /// The segment for values that outlived their neighbours, and will probably live longer than new ones.
+    pub(crate) survivors: Mutex<Option<Arc<Segment>>>,
+    next_number: AtomicU64,
+    known: Mutex<Known>,
+}
+
+/// The runs that wait for their seal, oldest first, with their sizes.
+#[derive(Default)]
+struct Queue {
+    runs: VecDeque<(Weak<Run>, u64)>,
+    bytes: u64,
+    is_closed: bool,
+}
+
+#[derive(Default)]
+struct Known {
+    /// Every segment on the disk; `None` unless it was opened.
+    segments: BTreeMap<u64, Option<Arc<Segment>>>,
+    /// The segments that each snapshot names.
+    snapshots: BTreeMap<Index, BTreeSet<u64>>,
+    /// How often a snapshot was announced.
+    announcements: u64,
+}
+
+impl Files {
+    /// Lists the segments of a disk. The snapshot that the log stands on must be [announced](crate::Table::announce)
+    /// before the first [`Files::sweep`].
+    ///
+    /// # Errors
+    /// If the disk cannot be listed.
+    pub fn open(disk: Arc<dyn Disk>, options: Options) -> io::Result<Arc<Files>> {
+        let entries = disk.list().map_err(|error| within(&disk.path(""), &error))?;
+        let found = entries.iter().filter_map(|entry| segment::number_of(&entry.name));
+        Ok(Files::new(disk, options, found.collect()))
+    }
+
+    /// Nameless files in a directory, which end with the process. Where none can be written, values stay in memory.
+    #[must_use]
+    pub fn scratch(directory: &Path) -> Arc<Files> {
+        // Few files, because the limit of open ones may be low; they are never reclaimed.
+        let options = Options { are_linked: false, segment_bytes: 1 << 30, ..Options::default() };
+        Files::new(Arc::new(Scratch(directory.to_owned())), options, BTreeSet::new())
+    }
+
+    fn new(disk: Arc<dyn Disk>, options: Options, found: BTreeSet<u64>) -> Arc<Files> {
+        let cache = Cache::new(options.cache_bytes);
+        Arc::new(Files {
+            options,
+            disk,
+            shared: Arc::new(Shared { cache, blocks_read: 0.into(), reads_failed: 0.into() }),
+            queue: Mutex::default(),
+            queued: Condvar::new(),
+            fresh: Mutex::default(),
+            survivors: Mutex::default(),
+            next_number: found.last().map_or(1, |last| last.saturating_add(1)).into(),
+            known: Mutex::new(Known {
+                segments: found.into_iter().map(|number| (number, None)).collect(),
+                ..Known::default()
+            }),
+        })
+    }
+
+    /// Whether snapshots name sealed runs.
+    #[must_use]
+    pub fn are_linked(&self) -> bool {
+        self.options.are_linked
+    }
+
+    /// The current figures.
+    #[must_use]
+    pub fn numbers(&self) -> Numbers {
+        let file_bytes = self.known.lock().segments.values().flatten().map(|segment| segment.length()).sum();
+        Numbers {
+            file_bytes,
+            cached_bytes: self.shared.cache.bytes() as u64,
+            unsealed_bytes: self.queue.lock().bytes,
+            blocks_read: self.shared.blocks_read.load(Relaxed),
+            reads_failed: self.shared.reads_failed.load(Relaxed),
+        }
+    }
+
+    pub(crate) fn enqueue(&self, run: &Arc<Run>) {
+        let mut queue = self.queue.lock();
+        queue.runs.push_back((Arc::downgrade(run), run.bytes));
+        queue.bytes += run.bytes;
+        let is_behind = queue.bytes > self.options.unsealed_bytes_max;
+        drop(queue);
+        self.queued.notify_one();
+        if is_behind {
+            // The values are safe in memory, and whoever seals in the background reports the cause.
+            let _ = self.seal();
+        }
+    }
+
+    /// Seals the oldest waiting runs; false if there were none.
+    ///
+    /// # Errors
+    /// If they cannot be written; they keep waiting then.
+    pub fn seal(&self) -> io::Result<bool> {
+        let mut fresh = self.fresh.lock();
+        let oldest: Vec<_> = self.queue.lock().runs.iter().take(RUNS_AT_ONCE).cloned().collect();
+        // The others belonged to a state that was replaced.
+        let runs: Vec<Arc<Run>> = oldest.iter().filter_map(|(run, _)| run.upgrade()).collect();
+        self.write(&mut fresh, &runs, true)?;
+        let mut queue = self.queue.lock();
+        queue.runs.drain(..oldest.len());
+        queue.bytes -= oldest.iter().map(|(_, bytes)| bytes).sum::<u64>();
+        Ok(!oldest.is_empty())
+    }
+
+    /// Seals runs as they come, until [`Files::close`]: the work of one thread.
+    pub fn keep_sealing(&self) {
+        loop {
+            let failure = self.seal().err();
+            let mut queue = self.queue.lock();
+            if let Some(error) = failure {
+                tracing::error!(%error, "cannot write values to their file; they stay in memory, retrying");
+                self.queued.wait_while_for(&mut queue, |queue| !queue.is_closed, SEAL_AGAIN_AFTER);
+            }
+            self.queued.wait_while(&mut queue, |queue| queue.runs.is_empty() && !queue.is_closed);
+            if queue.is_closed {
+                return;
+            }
+        }
+    }
+
+    /// Ends [`Files::keep_sealing`].
+    pub fn close(&self) {
+        self.queue.lock().is_closed = true;
+        self.queued.notify_all();
+    }
+
+    /// Appends runs to the segment in `to`, or to a new one, and seals them.
+    pub(crate) fn write(
+        &self,
+        to: &mut Option<Arc<Segment>>,
+        runs: &[Arc<Run>],
+        caches: bool,
+    ) -> io::Result<()> {
+        if runs.is_empty() {
+            return Ok(());
+        }
+        // It goes back only if everything succeeds.
+        let segment = to.take().map_or_else(|| self.create(), Ok)?;
+        let start = segment.length();
+        let mut bytes = if start == 0 { HEADER.to_vec() } else { Vec::new() };
+        let (mut places, mut plains) = (Vec::new(), Vec::new());
+        for run in runs {
+            let (first, mut blocks) = (bytes.len(), Vec::new());
+            for plain in run.plain() {
+                let offset = start + bytes.len() as u64;
+                block::pack(&plain.bytes, segment.number, offset, &mut bytes)?;
+                let (end, plain_bytes) = ((bytes.len() - first) as u32, plain.bytes.len() as u32);
+                blocks.push(Block { last: plain.last, end, plain_bytes });
+                plains.push((offset, plain.bytes));
+            }
+            places.push(Sealed {
+                segment: segment.clone(),
+                offset: start + first as u64,
+                blocks: blocks.into(),
+            });
+        }
+        let written = segment.file.write_at(start, &bytes).and_then(|()| match start {
+            0 => segment.file.sync_all().and_then(|()| self.disk.sync_dir()),
+            _ => segment.file.sync_data(),
+        });
+        written.map_err(|error| within(&segment.path, &error))?;
+        segment.length.store(start + bytes.len() as u64, Relaxed);
+        for (offset, plain) in plains.iter().filter(|_| caches) {
+            self.shared.cache.insert((segment.number, *offset), plain);
+        }
+        runs.iter().zip(places).for_each(|(run, sealed)| run.seal(sealed));
+        *to = Some(segment).filter(|segment| segment.length() < self.options.segment_bytes);
+        Ok(())
+    }
+
+    fn create(&self) -> io::Result<Arc<Segment>> {
+        let number = self.next_number.fetch_add(1, Relaxed);
+        let segment = Arc::new(Segment::create(&*self.disk, number, self.shared.clone())?);
+        self.known.lock().segments.insert(number, Some(segment.clone()));
+        Ok(segment)
+    }
+
+    /// Opens a segment that a snapshot names.
+    pub(crate) fn segment(&self, number: u64) -> io::Result<Arc<Segment>> {
+        if let Some(Some(segment)) = self.known.lock().segments.get(&number) {
+            return Ok(segment.clone());
+        }
+        let segment = Arc::new(Segment::open(&*self.disk, number, self.shared.clone())?);
+        Ok(self.known.lock().segments.entry(number).or_default().get_or_insert(segment).clone())
+    }
+
+    /// Appends no more to the segments that `is_spent` chooses, so that they can be deleted.
+    pub(crate) fn stop_appending(&self, is_spent: impl Fn(&Segment) -> bool) {
+        for open in [&self.fresh, &self.survivors] {
+            open.lock().take_if(|segment| is_spent(segment));
+        }
+    }
+
+    /// Keeps these segments as long as the disk has a snapshot at `at`, complete or not.
+    pub(crate) fn keep_for(&self, at: Index, segments: impl IntoIterator<Item = u64>) {
+        let mut known = self.known.lock();
+        known.snapshots.entry(at).or_default().extend(segments);
+        known.announcements += 1;
+    }
+
+    /// Deletes the segments that no state in memory and no snapshot needs, and returns their number.
+    ///
+    /// # Errors
+    /// If the disk cannot be listed, or a file cannot be deleted; the next start finds it again.
+    pub fn sweep(&self) -> io::Result<usize> {
+        let is_unused =
+            |segment: &Option<Arc<Segment>>| segment.as_ref().is_none_or(|it| Arc::strong_count(it) == 1);
+        let (mut gone, before): (BTreeSet<Index>, u64) = {
+            let known = self.known.lock();
+            if known.snapshots.len() <= SNAPSHOTS_MAX && !known.segments.values().any(is_unused) {
+                return Ok(0);
+            }
+            (known.snapshots.keys().copied().collect(), known.announcements)
+        };
+        // One listing can miss a file that is being renamed.
+        for _ in 0..2 {
+            let present = synod_wal::snapshots_on(&*self.disk)?;
+            gone.retain(|at| !present.contains(at));
+        }
+        let doomed: Vec<u64> = {
+            let Known { segments, snapshots, announcements } = &mut *self.known.lock();
+            // A snapshot that had failed may have been begun again since the listing.
+            snapshots.retain(|at, _| !gone.contains(at) || *announcements != before);
+            let is_named = |number: &u64| snapshots.values().any(|named| named.contains(number));
+            let doomed = segments.extract_if(.., |number, segment| is_unused(segment) && !is_named(number));
+            doomed.map(|(number, _)| number).collect()
+        };
+        for number in &doomed {
+            self.shared.cache.forget(*number);
+            let name = segment::name(*number);
+            let _freed_afterwards = self.disk.retire(&name);
+            self.disk.remove(&name).map_err(|error| within(&self.disk.path(&name), &error))?;
+        }
+        Ok(doomed.len())
+    }
+}
+
+impl fmt::Debug for Files {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "values in {}", self.disk.path(""))
+    }
+}

@@ -1,0 +1,142 @@
+//! Reads values from segments, with or without waiting for the disk. Files are read, never mapped, so a failure is an
+//! error and not a signal.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+
+use crate::Rev;
+use crate::block;
+use crate::cache::Key;
+use crate::segment::{Segment, damaged, within};
+
+/// Bytes that one request may decompress on a thread that must not wait: about a fifth of a millisecond.
+const AT_ONCE_BYTES: usize = 128 << 10;
+
+/// Where a value is.
+#[derive(Clone, Debug)]
+pub enum Place {
+    /// Here: it is not sealed yet.
+    Memory(Bytes),
+    /// In a segment.
+    Disk(Stored),
+    /// Nowhere: a snapshot has named the wrong runs.
+    Missing(Rev),
+}
+
+/// A value in a segment, which stays readable as long as this exists.
+#[derive(Clone, Debug)]
+pub struct Stored {
+    pub(crate) segment: Arc<Segment>,
+    pub(crate) offset: u64,
+    pub(crate) bytes: u32,
+    pub(crate) plain_bytes: u32,
+    pub(crate) rev: Rev,
+}
+
+impl Stored {
+    fn key(&self) -> Key {
+        (self.segment.number, self.offset)
+    }
+
+    fn unpack(&self, stored: &[u8]) -> Option<Bytes> {
+        self.segment.shared.blocks_read.fetch_add(1, Relaxed);
+        block::unpack(stored, self.segment.number, self.offset, self.plain_bytes as usize)
+    }
+
+    /// Reads the plain block, bypassing the cache.
+    pub(crate) fn load(&self) -> io::Result<Bytes> {
+        let Stored { segment, offset, .. } = self;
+        let mut stored = vec![0; self.bytes as usize];
+        let plain = segment
+            .file
+            .read_at(*offset, &mut stored)
+            .and_then(|()| self.unpack(&stored).ok_or_else(|| damaged("it does not match its checksum")));
+        plain.map_err(|error| {
+            segment.shared.reads_failed.fetch_add(1, Relaxed);
+            within(&format!("{}: the block at offset {offset}", segment.path), &error)
+        })
+    }
+}
+
+/// Reads the values of one request.
+#[derive(Clone, Debug)]
+pub struct Reader {
+    /// Bytes that [`Reader::try_read`] may still decompress.
+    budget: usize,
+    fills_cache: bool,
+    /// Neighbouring revisions share a block.
+    last: Option<(Key, Bytes)>,
+}
+
+impl Default for Reader {
+    fn default() -> Reader {
+        Reader { budget: AT_ONCE_BYTES, fills_cache: true, last: None }
+    }
+}
+
+impl Reader {
+    /// A reader for a pass over all values in their order, which leaves the cache as it is.
+    #[must_use]
+    pub fn passing() -> Reader {
+        Reader { fills_cache: false, ..Reader::default() }
+    }
+
+    /// The value, if neither the disk nor much work is needed: its block is in the cache, or in the system's.
+    pub fn try_read(&mut self, place: &Place) -> Option<Bytes> {
+        let stored = match place {
+            Place::Memory(value) => return Some(value.clone()),
+            Place::Disk(stored) => stored,
+            Place::Missing(_) => return None,
+        };
+        let plain = self.cached(stored).or_else(|| {
+            self.budget = self.budget.checked_sub(stored.plain_bytes as usize)?;
+            let mut bytes = vec![0; stored.bytes as usize];
+            let is_read = stored.segment.file.read_cached_at(stored.offset, &mut bytes);
+            let plain = is_read.then(|| stored.unpack(&bytes)).flatten()?;
+            Some(self.keep(stored, plain))
+        })?;
+        block::find(&plain, stored.rev).map(|value| plain.slice_ref(value))
+    }
+
+    /// The value, after waiting for the disk if need be.
+    ///
+    /// # Errors
+    /// If its block cannot be read, or is damaged. The error names the file and the offset, and is logged.
+    pub fn read(&mut self, place: &Place) -> io::Result<Bytes> {
+        let missing = |rev: Rev| damaged(format!("the value of revision {} is in no file", rev.main));
+        let value = match place {
+            Place::Memory(value) => Ok(value.clone()),
+            Place::Missing(rev) => Err(missing(*rev)),
+            Place::Disk(stored) => self.plain(stored).and_then(|plain| {
+                let value = block::find(&plain, stored.rev).ok_or_else(|| missing(stored.rev))?;
+                Ok(plain.slice_ref(value))
+            }),
+        };
+        value.inspect_err(|error| tracing::error!(%error, "cannot read a value"))
+    }
+
+    fn plain(&mut self, stored: &Stored) -> io::Result<Bytes> {
+        match self.cached(stored) {
+            Some(plain) => Ok(plain),
+            None => Ok(self.keep(stored, stored.load()?)),
+        }
+    }
+
+    fn cached(&self, stored: &Stored) -> Option<Bytes> {
+        match &self.last {
+            Some((key, plain)) if *key == stored.key() => Some(plain.clone()),
+            _ => stored.segment.shared.cache.get(stored.key()),
+        }
+    }
+
+    fn keep(&mut self, stored: &Stored, plain: Bytes) -> Bytes {
+        if self.fills_cache {
+            stored.segment.shared.cache.insert(stored.key(), &plain);
+        }
+        self.last = Some((stored.key(), plain.clone()));
+        plain
+    }
+}

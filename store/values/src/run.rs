@@ -1,0 +1,108 @@
+//! Runs: neighbouring blocks, first in memory and then side by side in a segment.
+//!
+//! All states of the store share a run. So sealing it frees its memory also for the frozen ones, and needs no lock of the
+//! store.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::Rev;
+use crate::block::{self, Plain};
+use crate::reader::{Place, Stored};
+use crate::segment::Segment;
+
+#[derive(Debug)]
+pub(crate) struct Run {
+    pub(crate) last: Rev,
+    /// The size of its plain blocks.
+    pub(crate) bytes: u64,
+    /// Emptied once `sealed` is set.
+    plain: Mutex<Vec<Plain>>,
+    sealed: OnceLock<Sealed>,
+}
+
+/// Where a run is on disk.
+#[derive(Debug)]
+pub(crate) struct Sealed {
+    pub(crate) segment: Arc<Segment>,
+    pub(crate) offset: u64,
+    pub(crate) blocks: Box<[Block]>,
+}
+
+/// A stored block.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Block {
+    pub(crate) last: Rev,
+    /// Its end, from the start of its run.
+    pub(crate) end: u32,
+    pub(crate) plain_bytes: u32,
+}
+
+impl Run {
+    /// A run of at least one block.
+    pub(crate) fn new(plain: Vec<Plain>) -> Run {
+        let last = plain.last().expect("a run has a block").last;
+        let bytes = plain.iter().map(|block| block.bytes.len() as u64).sum();
+        Run { last, bytes, plain: Mutex::new(plain), sealed: OnceLock::new() }
+    }
+
+    /// A run that a snapshot names.
+    pub(crate) fn found(sealed: Sealed) -> Run {
+        let last = sealed.blocks.last().expect("a run has a block").last;
+        let bytes = sealed.blocks.iter().map(|block| u64::from(block.plain_bytes)).sum();
+        Run { last, bytes, plain: Mutex::default(), sealed: sealed.into() }
+    }
+
+    pub(crate) fn sealed(&self) -> Option<&Sealed> {
+        self.sealed.get()
+    }
+
+    /// The blocks that wait for their seal.
+    pub(crate) fn plain(&self) -> Vec<Plain> {
+        self.plain.lock().clone()
+    }
+
+    /// The blocks are durable at this place.
+    pub(crate) fn seal(&self, sealed: Sealed) {
+        self.sealed.set(sealed).expect("a run is sealed once");
+        let _freed_without_the_lock = std::mem::take(&mut *self.plain.lock());
+    }
+
+    pub(crate) fn find(&self, rev: Rev) -> Option<Place> {
+        if self.sealed().is_none()
+            && let Some(value) = find_in(&self.plain.lock(), rev)
+        {
+            return Some(Place::Memory(value));
+        }
+        let sealed = self.sealed()?;
+        let number = sealed.blocks.partition_point(|block| block.last < rev);
+        (number < sealed.blocks.len()).then(|| Place::Disk(sealed.stored(number, rev)))
+    }
+}
+
+impl Sealed {
+    /// Its size on disk.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.blocks.last().map_or(0, |block| block.end.into())
+    }
+
+    /// The value of `rev` in the block with this number.
+    pub(crate) fn stored(&self, number: usize, rev: Rev) -> Stored {
+        let (start, block) = (number.checked_sub(1).map_or(0, |it| self.blocks[it].end), self.blocks[number]);
+        Stored {
+            segment: self.segment.clone(),
+            offset: self.offset + u64::from(start),
+            bytes: block.end - start,
+            plain_bytes: block.plain_bytes,
+            rev,
+        }
+    }
+}
+
+/// The value of a revision among plain blocks.
+pub(crate) fn find_in(blocks: &[Plain], rev: Rev) -> Option<Bytes> {
+    let block = blocks.get(blocks.partition_point(|block| block.last < rev))?;
+    block::find(&block.bytes, rev).map(|value| block.bytes.slice_ref(value))
+}

@@ -1,0 +1,83 @@
+//! Segments: the files of blocks. One process appends to a segment, and nothing in it is ever changed.
+//!
+//! A file `values-NUMBER` begins with the magic `SYNODVAL` and the format version (u32, little-endian); blocks follow.
+//! A crash may leave anything after the last synced block, which nothing refers to.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{fmt, io};
+
+use synod_wal::{Disk, DiskFile};
+
+use crate::cache::Cache;
+
+const PREFIX: &str = "values-";
+pub(crate) const HEADER: &[u8; 12] = b"SYNODVAL\x01\0\0\0";
+
+pub(crate) fn name(number: u64) -> String {
+    format!("{PREFIX}{number:016x}")
+}
+
+/// The number of the segment with this file name.
+pub(crate) fn number_of(file: &str) -> Option<u64> {
+    u64::from_str_radix(file.strip_prefix(PREFIX)?, 16).ok().filter(|number| name(*number) == file)
+}
+
+/// What the segments of a member share.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) cache: Cache,
+    pub(crate) blocks_read: AtomicU64,
+    pub(crate) reads_failed: AtomicU64,
+}
+
+/// An open segment.
+pub(crate) struct Segment {
+    pub(crate) number: u64,
+    pub(crate) path: String,
+    pub(crate) file: Box<dyn DiskFile>,
+    pub(crate) length: AtomicU64,
+    pub(crate) shared: Arc<Shared>,
+}
+
+impl Segment {
+    /// Creates an empty segment, whose name is not durable yet.
+    pub(crate) fn create(disk: &dyn Disk, number: u64, shared: Arc<Shared>) -> io::Result<Segment> {
+        let path = disk.path(&name(number));
+        let file = disk.create(&name(number)).map_err(|error| within(&path, &error))?;
+        Ok(Segment { number, path, file, length: AtomicU64::new(0), shared })
+    }
+
+    pub(crate) fn open(disk: &dyn Disk, number: u64, shared: Arc<Shared>) -> io::Result<Segment> {
+        let path = disk.path(&name(number));
+        let open = || {
+            let (file, mut header) = (disk.open(&name(number))?, [0; HEADER.len()]);
+            file.read_at(0, &mut header)?;
+            match header == *HEADER {
+                true => Ok((file.length()?, file)),
+                false => Err(damaged("it is damaged, or was written by a newer release")),
+            }
+        };
+        let (length, file) = open().map_err(|error| within(&path, &error))?;
+        Ok(Segment { number, path, file, length: length.into(), shared })
+    }
+
+    pub(crate) fn length(&self) -> u64 {
+        self.length.load(Relaxed)
+    }
+}
+
+impl fmt::Debug for Segment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.path)
+    }
+}
+
+pub(crate) fn damaged(what: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what.into())
+}
+
+/// The same error, with the file that it concerns.
+pub(crate) fn within(path: &str, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{path}: {error}"))
+}

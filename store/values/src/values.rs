@@ -1,0 +1,144 @@
+//! The values of one state of the store.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::Rev;
+use crate::block::{self, Plain};
+use crate::files::{Files, Options};
+use crate::reader::Place;
+use crate::run::{Run, find_in};
+
+/// Values by the revisions that wrote them. A copy takes some kilobytes, and does not change with the original.
+///
+/// Invariant: revisions ascend through `runs` and then `open`; the sealed runs come first.
+#[derive(Clone, Debug, Default)]
+pub struct Values {
+    /// `None` for a store that keeps everything in memory, and nothing here.
+    pub(crate) files: Option<Arc<Files>>,
+    pub(crate) runs: Arc<Vec<Arc<Run>>>,
+    /// The size of `runs`.
+    runs_bytes: u64,
+    open: OpenRun,
+}
+
+/// A run that is being filled.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OpenRun {
+    blocks: Vec<Plain>,
+    tail: Vec<u8>,
+    last: Rev,
+    /// The size of `blocks` and `tail`.
+    bytes: usize,
+}
+
+impl OpenRun {
+    /// Appends a value, and returns the run if it is full.
+    pub(crate) fn push(&mut self, rev: Rev, value: &[u8], options: &Options) -> Option<Run> {
+        block::put(&mut self.tail, rev, value);
+        (self.last, self.bytes) = (rev, self.bytes + block::ENTRY_BYTES + value.len());
+        if self.tail.len() >= options.block_bytes {
+            self.close_block();
+        }
+        if self.bytes >= options.run_bytes { self.close() } else { None }
+    }
+
+    fn close_block(&mut self) {
+        // A copy, because the cache counts lengths and not capacities.
+        self.blocks.push(Plain { last: self.last, bytes: Bytes::copy_from_slice(&self.tail) });
+        self.tail.clear();
+    }
+
+    /// The run so far, unless it is empty.
+    pub(crate) fn close(&mut self) -> Option<Run> {
+        if !self.tail.is_empty() {
+            self.close_block();
+        }
+        (std::mem::take(&mut self.bytes) > 0).then(|| Run::new(std::mem::take(&mut self.blocks)))
+    }
+}
+
+impl Values {
+    /// No values yet; long ones will go to these files.
+    #[must_use]
+    pub fn new(files: Option<Arc<Files>>) -> Values {
+        Values { files, ..Values::default() }
+    }
+
+    /// Its files.
+    #[must_use]
+    pub fn files(&self) -> Option<&Arc<Files>> {
+        self.files.as_ref()
+    }
+
+    /// Whether a value of this length belongs here, and not next to its key.
+    #[inline]
+    #[must_use]
+    pub fn takes(&self, length: usize) -> bool {
+        self.files.as_ref().is_some_and(|files| length >= files.options.value_bytes_min.max(1))
+    }
+
+    /// Whether any value may be on disk.
+    #[must_use]
+    pub fn has_runs(&self) -> bool {
+        !self.runs.is_empty()
+    }
+
+    /// The size of all values before compression, with the compacted ones that are not reclaimed yet.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.runs_bytes + self.open.bytes as u64
+    }
+
+    /// Appends a value that it [takes](Values::takes); revisions must ascend. Waits for the disk only if sealing has
+    /// fallen behind by [`Options::unsealed_bytes_max`].
+    pub fn push(&mut self, rev: Rev, value: &[u8]) {
+        let files = self.files.as_ref().expect("without files it takes no value");
+        if let Some(run) = self.open.push(rev, value, &files.options).map(Arc::new) {
+            self.runs_bytes += run.bytes;
+            files.enqueue(&run);
+            Arc::make_mut(&mut self.runs).push(run);
+        }
+    }
+
+    /// Where the value of a revision is.
+    #[must_use]
+    pub fn find(&self, rev: Rev) -> Place {
+        let open = || {
+            let in_tail = || block::find(&self.open.tail, rev).map(Bytes::copy_from_slice);
+            find_in(&self.open.blocks, rev).or_else(in_tail).map(Place::Memory)
+        };
+        let run = self.runs.get(self.run_of(rev));
+        run.map_or_else(open, |run| run.find(rev)).unwrap_or(Place::Missing(rev))
+    }
+
+    /// The position of the run that may hold a revision.
+    pub(crate) fn run_of(&self, rev: Rev) -> usize {
+        self.runs.partition_point(|run| run.last < rev)
+    }
+
+    /// The runs that are sealed now.
+    pub(crate) fn sealed_runs(&self) -> &[Arc<Run>] {
+        &self.runs[..self.runs.iter().take_while(|run| run.sealed().is_some()).count()]
+    }
+
+    pub(crate) fn set_runs(&mut self, runs: Vec<Arc<Run>>) {
+        self.runs_bytes = runs.iter().map(|run| run.bytes).sum();
+        self.runs = Arc::new(runs);
+    }
+
+    /// Reads every sealed block from the disk, and checks it.
+    ///
+    /// # Errors
+    /// For the first one that cannot be read, or is damaged.
+    pub fn verify(&self) -> io::Result<()> {
+        for sealed in self.runs.iter().filter_map(|run| run.sealed()) {
+            for (number, block) in sealed.blocks.iter().enumerate() {
+                sealed.stored(number, block.last).load()?;
+            }
+        }
+        Ok(())
+    }
+}
