@@ -16,7 +16,7 @@ const USAGE: &str = "synod [OPTIONS] [COMMAND]";
 const GROUPS: &[(&str, &[&str])] = &[
     ("Run a cluster", &["demo", "serve", "proxy", "keygen", "contract"]),
     ("Keys, leases and locks", &["put", "get", "del", "txn", "watch", "lease", "lock", "elect"]),
-    ("Monitoring", &["status", "top", "endpoint", "hashkv", "alarm"]),
+    ("Monitoring", &["status", "top", "usage", "endpoint", "hashkv", "alarm"]),
     ("Members and maintenance", &["member", "move-leader", "compact", "defrag", "downgrade"]),
     ("Backup and migration", &["snapshot", "recover", "migrate", "make-mirror"]),
     ("Users", &["auth", "user", "role"]),

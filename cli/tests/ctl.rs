@@ -8,8 +8,9 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::process::{Child, Command, Output, Stdio};
 
-use common::{Cluster, SYNOD, SilentPort, until};
+use common::{CallError, Cluster, SYNOD, SilentPort, base64, until};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use serde_json::{Value, json};
 
 struct Shell {
     endpoints: String,
@@ -436,4 +437,73 @@ fn bench_on_one_member() {
         shell.fails(&["bench", "compare", "--synod", "synod", "--turns", "0"]).contains("--turns 1 to 1000")
     );
     assert!(shell.fails(&["bench", "compare", "--etcd", "/bin/true"]).contains("is not etcd"));
+}
+
+/// `usage` prints a tree in which any key is one line of text, and counts only what a user may read.
+#[test]
+fn usage_by_prefix() {
+    let cluster = Cluster::start(1, &["--bcrypt-cost=4"]);
+    let shell = Shell::of(&cluster);
+    let mut client = cluster.members[0].client();
+    assert!(shell.says(&["usage"]).contains("No recent writes"));
+    let puts = [(&b"app/big/1"[..], 5000), (b"app/hot", 900), (b"app/hot", 900), (b"\x1b[2J\n\xff", 0)];
+    for (key, length) in puts {
+        let put = json!({ "key": base64(key), "value": base64(vec![0; length]) });
+        client.call("/v3/kv/put", &put).expect("a put");
+    }
+    let lines = |words: &[&str]| -> Vec<String> {
+        let words_of = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+        shell.says(words).lines().map(words_of).collect()
+    };
+    let expected = [
+        "Largest prefixes at revision 5:",
+        "PREFIX SIZE SHARE LIVE HISTORY KEYS OLD VERSIONS",
+        "app/ 7.0 kB 99.3% 6.0 kB 950 B 2 1",
+        "app/big/ 5.1 kB 72.2% 5.1 kB 0 B 1 0",
+        "app/hot 1.9 kB 27.2% 950 B 950 B 1 1",
+        r#""\x1b[2J\n\xff" 46 B 0.7% 46 B 0 B 1 0"#,
+        "(total) 7.0 kB 100.0% 6.0 kB 950 B 3 1",
+        "",
+        "Busiest prefixes in the last 3 revisions:",
+        "PREFIX WRITES SHARE WRITTEN",
+        "app/ 2 66.7% 1.9 kB",
+        "app/hot 2 66.7% 1.9 kB",
+        r#""\x1b[2J\n\xff" 1 33.3% 46 B"#,
+        "(total) 3 100.0% 1.9 kB",
+    ];
+    assert_eq!(lines(&["usage", "--recent=3"]), expected);
+    assert!(shell.says(&["usage", "-w", "table"]).contains("|   app/big/ "));
+    let report = |words: &[&str]| -> Value {
+        serde_json::from_str(&shell.says(&[&["usage", "-w", "json"], words].concat())).expect("JSON")
+    };
+    let history = report(&["app/", "--sort-by=history", "--top=1"]);
+    assert_eq!(history["largest"][0]["prefix"], base64("app/hot"));
+    assert_eq!((&history["largest"][1], &history["total"]["keys"]), (&Value::Null, &json!(2)));
+    assert_eq!(report(&["--separator=p", "-d1"])["largest"][0]["prefix"], base64("ap"));
+    for wrong in ["--depth=0", "--depth=17", "--top=1001", "--separator=ab", "--recent=0"] {
+        assert_eq!(shell.run(&["usage", wrong]).status.code(), Some(2), "{wrong}");
+    }
+    for wrong in [json!({ "depth": 17 }), json!({ "top": 1001 }), json!({ "separator": base64("ab") })] {
+        let refused = client.call("/v3/synod/usage", &wrong);
+        assert!(matches!(refused, Err(CallError::Refused(why)) if why["code"] == 3), "{wrong}");
+    }
+
+    for line in [
+        "user add root:secret",
+        "user add anna:secret",
+        "role add r",
+        "role grant-permission r read app/hot",
+        "role grant-permission --prefix r write app/",
+        "user grant-role anna r",
+        "auth enable",
+    ] {
+        shell.says(&line.split(' ').collect::<Vec<_>>());
+    }
+    assert!(shell.fails(&["usage"]).contains("user name is empty"));
+    assert!(shell.fails(&["--user=anna:secret", "usage", "app/big/"]).contains("permission denied"));
+    let seen = lines(&["--user=anna:secret", "usage"]);
+    let sums = "1.9 kB 100.0% 950 B 950 B 1 1";
+    assert_eq!(seen[2..5], ["app/", "app/hot", "(total)"].map(|name| format!("{name} {sums}")));
+    assert_eq!(seen.last().expect("a line"), "Only the keys that this user may read are counted.");
+    assert_eq!(lines(&["--user=root:secret", "usage", "--recent=3"]), expected);
 }

@@ -49,6 +49,7 @@ fn needs(method: Method) -> Needs {
     match method.service() {
         "grpc.health.v1.Health" | "grpc.reflection.v1.ServerReflection" => Needs::Nothing,
         "synod.Witness" => Needs::Never,
+        "synod.Storage" => Needs::Keys,
         "v3lockpb.Lock" | "v3electionpb.Election" | "etcdserverpb.Watch" => Needs::Keys,
         "etcdserverpb.KV" if method != Method::Compact => Needs::Keys,
         "etcdserverpb.Lease" if method != Method::LeaseGrant => Needs::Keys,
@@ -114,6 +115,7 @@ fn request(method: Method, lease: i64) -> Value {
         Method::Lock | Method::Campaign | Method::Leader | Method::Observe => json!({ "name": key }),
         Method::Unlock => json!({ "key": key }),
         Method::Proclaim | Method::Resign => json!({ "leader": leader }),
+        Method::Usage => json!({ "prefix": key }),
         Method::Reflection => json!({ "list_services": "" }),
         Method::LeaseLeases
         | Method::Status

@@ -158,6 +158,7 @@ methods! {
     HealthWatch ServerStream "grpc.health.v1.Health" "Watch" []
     Reflection BidiStream "grpc.reflection.v1.ServerReflection" "ServerReflectionInfo" []
     Testify BidiStream "synod.Witness" "Testify" []
+    Usage Unary "synod.Storage" "Usage" ["/v3/synod/usage"]
 }
 
 impl Method {

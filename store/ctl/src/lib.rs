@@ -25,6 +25,7 @@ mod migrate;
 mod mirror;
 pub mod names;
 mod options;
+mod prefixes;
 pub mod print;
 mod quoting;
 mod response;
@@ -84,6 +85,8 @@ pub enum Command {
     Elect(lock::Elect),
     /// Print the status of each endpoint
     Status(status::Asked),
+    /// Show what fills the store: size and recent writes by key prefix
+    Usage(prefixes::Prefixes),
     /// Compare the members' data by hash, to detect corruption
     Hashkv(cluster::HashKv),
     /// List and clear alarms
@@ -171,6 +174,7 @@ async fn carry_out(target: &Target, command: &Command) -> Result<ExitCode> {
         Command::Lock(lock) => lock::lock(&connection, lock).await,
         Command::Elect(elect) => lock::elect(&connection, elect).await,
         Command::Status(status) => status::run(&connection, status).await,
+        Command::Usage(asked) => prefixes::run(&connection, asked).await,
         Command::Hashkv(hash) => cluster::hash_kv(&connection, hash).await,
         Command::Alarm(alarm) => cluster::alarm(&connection, alarm).await,
         Command::Member(member) => cluster::member(&connection, member).await,

@@ -10,7 +10,7 @@
 //! - [`once`]: exactly-once requests of clients that trust no single replica
 //! - [`store`]: the state machine, also without a total order; [`snapshot`]: the encoding of its state
 //! - [`history`]: export and import, version by version
-//! - [`range`], [`hash`]: reading a [`view::View`]; `txn`: writing
+//! - [`range`], [`hash`], [`usage`]: reading a [`view::View`]; `txn`: writing
 //! - [`auth`]: users, roles and authorisation
 //! - [`lease`] and [`lessor`]: the replicated part of leases, and their expiry on the leader
 //! - [`watch`]: the watch hub
@@ -51,6 +51,7 @@ pub mod snapshot;
 pub mod store;
 mod txn;
 mod txn_wire;
+pub mod usage;
 pub mod validate;
 pub mod view;
 pub mod watch;

@@ -59,7 +59,7 @@ const CALLS: [Shown; 19] = [
     shown(
         Call::Local,
         "inspect one member",
-        "Status, Defragment, Hash, Snapshot, Health, AuthStatus, Authenticate",
+        "Status, Usage, Defragment, Hash, Snapshot, Health, AuthStatus, Authenticate",
     ),
 ];
 

@@ -108,6 +108,7 @@ fn demand(method: Method) -> Demand {
         | Method::LeaseTimeToLive
         | Method::LeaseLeases
         | Method::Status
+        | Method::Usage
         | Method::Alarm
         | Method::MemberList
         | Method::UserGet

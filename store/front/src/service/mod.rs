@@ -17,6 +17,7 @@ mod process;
 mod queue;
 mod reflection;
 pub(crate) mod short;
+pub mod usage;
 pub(crate) mod watch;
 
 use std::sync::Arc;
@@ -61,6 +62,7 @@ pub struct Service<B> {
     reads: Admission,
     /// Permits for ranges over many keys.
     broad: Semaphore,
+    usage_scans: Semaphore,
     gateway: Arc<Semaphore>,
     freshness: levels::Freshness,
     /// Whether authentication is enabled.
@@ -97,6 +99,7 @@ impl<B: Backend> Service<B> {
             backlog: Arc::new(MemoryBudget::new(ANSWERS_BYTES_MAX)),
             reads: Admission::new(READS_MAX),
             broad: Semaphore::new(BROAD_MAX),
+            usage_scans: Semaphore::new(usage::USAGE_SCANS_MAX),
             freshness: levels::Freshness::new(),
         });
         service.notify_progress(service.options.progress_interval);
@@ -214,6 +217,7 @@ impl<B: Backend> Service<B> {
             Method::Defragment => self.defragment(body).await,
             Method::Hash => self.hash(body).await,
             Method::HashKv => self.hash_kv(body).await,
+            Method::Usage => self.usage(who, body).await,
             Method::MoveLeader => self.move_leader(body).await,
             Method::Downgrade => self.downgrade(body),
             Method::MemberList => self.member_list(body).await,

@@ -6,11 +6,14 @@
 
 use std::ops::Bound;
 
+use bytes::Bytes;
+
 use super::rights::{Rights, Touch};
 use super::{Auth, Caller};
 use crate::error::OpError;
 use crate::lease::Leases;
 use crate::op::{DeleteRange, Op, Put, RangeRequest, Txn, TxnOp};
+use crate::usage::UsageScope;
 use crate::view::NO_END;
 use crate::watch::WatchRequest;
 
@@ -71,6 +74,19 @@ impl Auth {
     /// As [`Auth::touch`].
     pub fn read(&self, caller: &Caller, range: &RangeRequest) -> Result<(), OpError> {
         self.touch(caller, Touch::Read, &range.key, &range.range_end)
+    }
+
+    /// The part of a prefix that a caller may read.
+    ///
+    /// # Errors
+    /// As [`Auth::touch`], if there is none.
+    pub fn usage_scope(&self, caller: &Caller, prefix: Bytes) -> Result<UsageScope, OpError> {
+        self.known(caller)?;
+        let rights = self.rights(&caller.name);
+        if !self.state.enabled || rights.is_some_and(Rights::is_root) {
+            return Ok(UsageScope::of(prefix));
+        }
+        UsageScope::within(prefix, rights.map_or(&[], Rights::readable)).ok_or(OpError::PermissionDenied)
     }
 
     /// Checks whether a caller may watch an interval; an empty key means the first of all, as in the hub.

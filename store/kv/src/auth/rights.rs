@@ -141,6 +141,11 @@ impl Rights {
         self.is_root || self.held(touch).hold_all(first)
     }
 
+    /// The intervals that the permissions allow to read; `root` needs none.
+    pub(super) fn readable(&self) -> &[(Bytes, End)] {
+        &self.read.0
+    }
+
     fn held(&self, touch: Touch) -> &Intervals {
         match touch {
             Touch::Read => &self.read,
