@@ -146,12 +146,18 @@ pub(crate) fn write_connections(page: &mut Page) {
 /// Distinct client versions in the metrics; further ones share one label.
 const CLIENT_VERSIONS_MAX: usize = 32;
 
+/// One in this many calls of a method is timed, so that most calls do not read the precise clock.
+const TIMED_EVERY: u64 = 8;
+
 /// The metrics of the client port.
 pub struct Metrics {
     started: Box<[AtomicU64]>,
     handled: Box<[[AtomicU64; CODES]]>,
     /// Latencies by method, with `--metrics=extensive`.
     handling: Option<Box<[Histogram]>>,
+    /// Latencies of the reads and writes that were timed.
+    read_latency: Histogram,
+    write_latency: Histogram,
     /// Unary calls that take so long or longer are logged (`--warning-unary-request-duration`).
     pub slow_unary_ms: u32,
     /// Records calls as spans (`--enable-distributed-tracing`).
@@ -191,6 +197,8 @@ impl Metrics {
             started: Method::ALL.iter().map(|_| AtomicU64::new(0)).collect(),
             handled: Method::ALL.iter().map(|_| std::array::from_fn(|_| AtomicU64::new(0))).collect(),
             handling,
+            read_latency: Histogram::doubling(Duration::from_micros(25), 20),
+            write_latency: Histogram::doubling(Duration::from_micros(25), 20),
             slow_unary_ms: u32::MAX,
             tracer: None,
             client_versions: Mutex::default(),
@@ -217,11 +225,11 @@ impl Metrics {
 
     /// Counts a call as started; the returned tally counts it as handled.
     pub fn start(self: &std::sync::Arc<Self>, method: Method, client_version: Option<&str>) -> Tally {
-        self.started[method as usize].fetch_add(1, Relaxed);
+        let number = self.started[method as usize].fetch_add(1, Relaxed);
         if let Some(version) = client_version {
             self.count_client(method, version);
         }
-        let begun = self.handling.is_some().then(Instant::now);
+        let begun = (self.handling.is_some() || number.is_multiple_of(TIMED_EVERY)).then(Instant::now);
         Tally {
             metrics: self.clone(),
             method,
@@ -295,6 +303,10 @@ impl Metrics {
         unlabelled! { page;
             /// The number of renewed leases, by clients of this member.
             counter "etcd_debugging_lease_renewed_total" = self.leases_renewed.load(Relaxed);
+            /// The latency of a sample of Range calls.
+            histogram "synod_read_duration_seconds" = &self.read_latency;
+            /// The latency of a sample of Put, DeleteRange and Txn calls.
+            histogram "synod_write_duration_seconds" = &self.write_latency;
         }
         if let Some(handling) = &self.handling {
             page.family("grpc_server_handling_seconds", Kind::Histogram, "Response latency of RPCs.");
@@ -416,8 +428,15 @@ impl Drop for Tally {
             tracer.end(*span, self.code);
         }
         self.metrics.handled[self.method as usize][self.code as usize].fetch_add(1, Relaxed);
-        if let (Some(begun), Some(handling)) = (self.begun, &self.metrics.handling) {
-            handling[self.method as usize].observe(begun.elapsed());
+        if let Some(took) = self.begun.map(|begun| begun.elapsed()) {
+            if let Some(handling) = &self.metrics.handling {
+                handling[self.method as usize].observe(took);
+            }
+            match self.method {
+                Method::Range => self.metrics.read_latency.observe(took),
+                Method::Put | Method::DeleteRange | Method::Txn => self.metrics.write_latency.observe(took),
+                _ => {}
+            }
         }
         let took = coarse_millis().wrapping_sub(self.coarse);
         if took >= self.metrics.slow_unary_ms {
@@ -477,6 +496,19 @@ mod tests {
         assert!(
             before.contains("etcd_server_client_requests_total{client_api_version=\"3.6\",type=\"unary\"} 1")
         );
+    }
+
+    /// Reads and writes are timed by sample, or all of them with extensive metrics.
+    #[test]
+    fn latencies_are_sampled() {
+        for (detail, writes) in [(Detail::Basic, 3), (Detail::Extensive, 17)] {
+            let metrics = Arc::new(Metrics::new(detail));
+            for method in [Method::Range, Method::Status].into_iter().chain([Method::Put; 17]) {
+                metrics.start(method, None).end(Code::Ok);
+            }
+            let count = |histogram: &Histogram| histogram.buckets().map(|(_, count)| count).sum::<u64>();
+            assert_eq!((count(&metrics.read_latency), count(&metrics.write_latency)), (1, writes));
+        }
     }
 
     /// The number of distinct client versions is bounded.
