@@ -1,12 +1,16 @@
 //! JSON Web Tokens (RFC 7519), with the claims that etcd uses: the user's name, the auth revision, and the time of validity.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use synod_kv::auth::Caller;
 
 use super::keys::{METHODS, Method, Signer, Verifier};
@@ -14,6 +18,9 @@ use crate::values::{self, ConfigError};
 
 /// How long a token is valid unless `ttl` says otherwise.
 const TTL_DEFAULT: Duration = Duration::from_secs(300);
+
+/// Verified tokens that are remembered; with more, all are verified again.
+const VERIFIED_MAX: usize = 4096;
 
 const FORM: &str = "expected simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION";
 
@@ -25,6 +32,22 @@ pub struct Jwt {
     signer: Option<Signer>,
     verifier: Verifier,
     ttl: Duration,
+    /// The claims of verified tokens, by SHA-256: a client sends its token with each call, and a signature takes longer
+    /// to verify than the call itself.
+    verified: Mutex<BTreeMap<[u8; 32], Claims>>,
+}
+
+/// The content of a token.
+struct Claims {
+    caller: Caller,
+    /// The seconds in which it is valid. It is void from the second of its expiry on (RFC 7519, 4.1.4).
+    validity: Range<f64>,
+}
+
+impl Claims {
+    fn caller_at(&self, now: Duration) -> Option<Caller> {
+        self.validity.contains(&now.as_secs_f64()).then(|| self.caller.clone())
+    }
 }
 
 /// Without the keys.
@@ -101,7 +124,7 @@ impl Jwt {
         {
             return Err(wrong("priv-key and pub-key do not match".to_owned()));
         }
-        Ok(Jwt { method: method.to_owned(), signer, verifier, ttl })
+        Ok(Jwt { method: method.to_owned(), signer, verifier, ttl, verified: Mutex::default() })
     }
 
     /// A token for a user; `None` without a private key.
@@ -121,6 +144,24 @@ impl Jwt {
     /// The user of a valid token. As in etcd, `exp` and `nbf` are optional, and claims such as `aud` are ignored.
     #[must_use]
     pub fn verify(&self, token: &str) -> Option<Caller> {
+        self.verify_at(token, now())
+    }
+
+    fn verify_at(&self, token: &str, now: Duration) -> Option<Caller> {
+        let digest: [u8; 32] = Sha256::digest(token).into();
+        if let Some(claims) = self.verified.lock().get(&digest) {
+            return claims.caller_at(now);
+        }
+        let claims = self.claims(token)?;
+        let mut verified = self.verified.lock();
+        if verified.len() >= VERIFIED_MAX {
+            verified.clear();
+        }
+        verified.entry(digest).or_insert(claims).caller_at(now)
+    }
+
+    /// The claims of a token with a valid signature.
+    fn claims(&self, token: &str) -> Option<Claims> {
         // The configured algorithm decides, and nothing is parsed before the signature is verified.
         let (message, signature) = token.rsplit_once('.')?;
         if !self.verifier.accepts(message.as_bytes(), &URL_SAFE_NO_PAD.decode(signature).ok()?) {
@@ -130,12 +171,12 @@ impl Jwt {
         let (header, claims) = (decode(header)?, decode(claims)?);
         let time =
             |name: &str, absent: f64| claims.get(name).map_or(Some(absent), Value::as_f64).map(f64::floor);
-        // A token is void from the second of its expiry on (RFC 7519, 4.1.4).
-        let is_current = (time("nbf", f64::MIN)?..time("exp", f64::MAX)?).contains(&now().as_secs_f64());
+        let validity = time("nbf", f64::MIN)?..time("exp", f64::MAX)?;
         let revision = claims["revision"].as_f64().filter(|revision| *revision >= 0.0)? as u64;
         // A caller without a name is a member.
         let name = claims["username"].as_str().filter(|name| !name.is_empty())?;
-        (is_current && header["alg"] == *self.method).then(|| Caller { name: name.to_owned(), revision })
+        let caller = Caller { name: name.to_owned(), revision };
+        (header["alg"] == *self.method).then_some(Claims { caller, validity })
     }
 }
 
@@ -191,6 +232,7 @@ mod tests {
                 let expected = (place == other).then(caller);
                 assert_eq!(verifier.verify(&token), expected, "{jwt:?} for {verifier:?}");
             }
+            assert_eq!(jwt.verify_at(&token, now() + jwt.ttl), None, "a remembered token expires too");
             assert_eq!(jwt.verify(&token[..token.len() - 4]), None, "cut short");
             assert_eq!(
                 jwt.sign(&Caller::member()).and_then(|token| jwt.verify(&token)),
