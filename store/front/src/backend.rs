@@ -213,7 +213,7 @@ impl Waiter {
         }
     }
 
-    /// Whether the receiver is gone.
+    /// Whether the receiver is gone, or its deadline has passed.
     #[must_use]
     pub fn is_gone(&self) -> bool {
         match self {

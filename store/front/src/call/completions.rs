@@ -5,10 +5,11 @@
 //! task is woken once, and reads the events from the hub itself. The handlers wake only for new requests of their
 //! clients.
 //!
-//! Puts take the same way, because a future, a channel and a wake-up for each are a fifth of a leader's work per put:
+//! Writes take the same way, because a future, a channel and a wake-up for each are a fifth of a leader's work per put:
 //! the command waits at the node with the id of its call, and its outcome returns through this queue
 //! (`docs/decisions.md`).
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::Waker;
@@ -16,8 +17,8 @@ use std::task::Waker;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use synod_kv::watch::StreamId;
+use tokio::time::Instant;
 
-use crate::metrics::Tally;
 use crate::outcome::{Failure, Outcome};
 
 /// A watch stream with events, and the HTTP/2 stream that carries it.
@@ -26,8 +27,8 @@ pub type ReadyStream = (StreamId, u32);
 /// The completion queue of a connection.
 #[derive(Default)]
 pub struct Completions {
-    ready: Mutex<Vec<ReadyStream>>,
-    completed: Mutex<Vec<CompletedCall>>,
+    ready: Mutex<VecDeque<ReadyStream>>,
+    completed: Mutex<VecDeque<CompletedCall>>,
     connection: AtomicWaker,
     /// Whether the connection has closed; later completions are dropped.
     closed: AtomicBool,
@@ -44,17 +45,15 @@ pub struct ConnectionCall {
 
 /// A call that waits for its command. It completes exactly once, with [`Failure::Stopped`] if it is dropped.
 pub struct PendingCall {
-    place: ConnectionCall,
     /// `None` once the call has completed.
-    tally: Option<Tally>,
+    place: Option<ConnectionCall>,
+    deadline: Option<Instant>,
 }
 
 /// A call with the outcome of its command.
 pub struct CompletedCall {
     /// The HTTP/2 stream.
     pub call: u32,
-    /// The call's entry in the metrics, until the response is sent.
-    pub tally: Tally,
     /// The command's outcome.
     pub outcome: Outcome,
 }
@@ -62,9 +61,8 @@ pub struct CompletedCall {
 impl PendingCall {
     /// Starts to wait for an outcome.
     #[must_use]
-    pub fn new(place: ConnectionCall, tally: Tally) -> PendingCall {
-        tally.metrics().proposals_pending.fetch_add(1, Relaxed);
-        PendingCall { place, tally: Some(tally) }
+    pub fn new(place: ConnectionCall, deadline: Option<Instant>) -> PendingCall {
+        PendingCall { place: Some(place), deadline }
     }
 
     /// Delivers the outcome to the connection.
@@ -73,14 +71,15 @@ impl PendingCall {
     }
 
     fn hand_over(&mut self, outcome: Outcome) {
-        let Some(tally) = self.tally.take() else { return };
-        tally.metrics().proposals_pending.fetch_sub(1, Relaxed);
-        self.place.completions.complete(CompletedCall { call: self.place.call, tally, outcome });
+        if let Some(ConnectionCall { completions, call }) = self.place.take() {
+            completions.complete(CompletedCall { call, outcome });
+        }
     }
 
-    /// Whether the connection has closed.
+    /// Whether the connection has closed, or the deadline has passed.
     pub fn is_gone(&self) -> bool {
-        self.place.completions.closed.load(Relaxed)
+        self.place.as_ref().is_none_or(|place| place.completions.closed.load(Relaxed))
+            || self.deadline.is_some_and(|deadline| deadline <= Instant::now())
     }
 }
 
@@ -104,9 +103,9 @@ impl Completions {
     }
 
     /// Adds an item to a queue; only the first item since the last take wakes the connection.
-    fn put<T>(&self, queue: &Mutex<Vec<T>>, one: T) -> bool {
+    fn put<T>(&self, queue: &Mutex<VecDeque<T>>, one: T) -> bool {
         let mut queue = queue.lock();
-        queue.push(one);
+        queue.push_back(one);
         let first = queue.len() == 1;
         drop(queue);
         if first {
@@ -115,11 +114,11 @@ impl Completions {
         first
     }
 
-    /// Moves the completed calls into the empty `out`, and registers `connection` to be woken for the next one.
-    pub fn take_completed(&self, out: &mut Vec<CompletedCall>, connection: &Waker) {
-        debug_assert!(out.is_empty());
+    /// Moves the completed calls to the end of `out`, and registers `connection` to be woken for the next one.
+    pub fn take_completed(&self, out: &mut VecDeque<CompletedCall>, connection: &Waker) {
         self.connection.register(connection);
-        std::mem::swap(&mut *self.completed.lock(), out);
+        let mut completed = self.completed.lock();
+        if out.is_empty() { std::mem::swap(&mut *completed, out) } else { out.append(&mut completed) }
     }
 
     /// Frees memory that an idle connection does not need.
@@ -130,7 +129,7 @@ impl Completions {
     /// The connection has closed.
     pub fn close(&self) {
         self.closed.store(true, Relaxed);
-        // These would keep their metrics entries alive as long as any reference to this queue exists.
+        // These would keep their replies alive as long as any reference to this queue exists.
         self.completed.lock().clear();
     }
 
@@ -144,7 +143,6 @@ impl Completions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::{Detail, Metrics};
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::task::Wake;
 
@@ -172,26 +170,17 @@ mod tests {
         assert_eq!(count.0.load(Ordering::Relaxed), 2);
     }
 
-    /// Each call completes once and is counted once, also when its command is dropped; a closed connection only counts
-    /// it.
+    /// Each call completes once, also when its command is dropped; a closed connection gets nothing.
     #[test]
     fn a_call_completes_once() {
-        let metrics = Arc::new(Metrics::new(Detail::Basic));
         let (completions, count) = (Arc::new(Completions::default()), Arc::new(Count(AtomicUsize::new(0))));
         let waker = Waker::from(count.clone());
-        let open = |call| {
-            PendingCall::new(
-                ConnectionCall { completions: completions.clone(), call },
-                metrics.start(synod_api::Method::Put, None),
-            )
-        };
-        let mut out = Vec::new();
+        let open = |call| PendingCall::new(ConnectionCall { completions: completions.clone(), call }, None);
+        let mut out = VecDeque::new();
         completions.take_completed(&mut out, &waker);
         let (answered, forgotten) = (open(1), open(3));
-        assert_eq!(metrics.proposals_pending.load(Relaxed), 2);
         answered.complete(Err(Failure::Busy));
         drop(forgotten);
-        assert_eq!(metrics.proposals_pending.load(Relaxed), 0);
         assert_eq!(count.0.load(Ordering::Relaxed), 1, "woken once for both");
         completions.take_completed(&mut out, &waker);
         let told: Vec<_> = out.drain(..).map(|completed| (completed.call, completed.outcome)).collect();
@@ -201,7 +190,6 @@ mod tests {
         completions.close();
         assert!(late.is_gone());
         drop(late);
-        assert_eq!(metrics.proposals_pending.load(Relaxed), 0);
         completions.take_completed(&mut out, &waker);
         assert!(out.is_empty());
     }

@@ -146,7 +146,7 @@ fn parse_staleness(value: &[u8]) -> Result<Duration, Status> {
 }
 
 /// `grpc-timeout`: at most eight digits and a unit.
-fn parse_timeout(value: &[u8]) -> Result<Duration, Status> {
+pub(crate) fn parse_timeout(value: &[u8]) -> Result<Duration, Status> {
     let wrong = || Status::new(Code::InvalidArgument, "malformed grpc-timeout");
     let (unit, digits) = value.split_last().ok_or_else(wrong)?;
     if digits.is_empty() || digits.len() > 8 || !digits.iter().all(u8::is_ascii_digit) {

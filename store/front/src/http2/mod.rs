@@ -11,15 +11,16 @@
 //! | `answers` | responses, queued while flow control blocks them |
 //! | `stream` | the state of a stream |
 //! | `request` | header blocks to calls, with a cache |
-//! | `reads` | reads of single keys, with a fence for all that arrive together |
+//! | `calls` | unary calls in flight |
+//! | `deadlines` | their deadlines, with one timer |
 //! | `upload` | request bodies that are read piece by piece |
 //! | `output` | outbound frames, and header compression |
 //! | `buffer` | frames that wait for the socket, and writing them |
 //! | `closing` | closing without a reset |
 //!
 //! *Unary gRPC calls*, most of the traffic, take the fast path. The message is copied out of the read buffer, the
-//! connection polls the service's future (a put has none: its outcome arrives through
-//! [`completions`](crate::call::completions)), and the three frames of all ready responses leave with one write.
+//! call waits in the connection (a write or a read without a future of its own: [`short`](crate::service::short)), and
+//! the three frames of all ready responses leave with one write.
 //! *Everything else* (streams, the JSON gateway, health pages) takes the general path: it becomes an `http::Request`
 //! for the same [`route`](crate::http) as HTTP/1, and its response body is polled while flow control allows. *Watch
 //! events* bypass their handlers: the connection reads them from the hub.
@@ -30,12 +31,13 @@
 
 mod answers;
 mod buffer;
+mod calls;
 mod closing;
 mod connection;
 mod control;
+mod deadlines;
 pub(crate) mod fuzzing;
 mod output;
-mod reads;
 mod receiving;
 mod request;
 mod stream;
@@ -49,7 +51,6 @@ mod windows;
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -58,25 +59,19 @@ use futures_util::future::Abortable;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use http::Response;
 use http_body::{Body as HttpBody, Frame};
-use synod_api::Method;
 use tokio::sync::watch;
 
+use self::calls::Calls;
 use self::closing::{Closing, LINGER_MAX};
 use self::connection::{Connection, Fault, Job};
-use self::reads::Reads;
-use self::request::{Call, Heads};
-use self::stream::Message;
+use self::request::Heads;
 use crate::backend::Backend;
 use crate::body::Body;
-use crate::call::admission::Admitted;
-use crate::call::completions::{CompletedCall, ConnectionCall};
-use crate::call::payload::Payload;
 use crate::call::stream::poll_once;
 use crate::grpc;
 use crate::http::{Front, route};
-use crate::service::short::BegunRead;
 use crate::service::watch::LastMessage;
-use crate::status::{self, Status};
+use crate::status;
 use crate::tls::Stream;
 
 /// The interval at which a connection checks its timeouts.
@@ -97,8 +92,6 @@ const ANSWERS_UNTIMED: usize = 8;
 /// can then be applied in between, so that each stream gets their events in fewer messages.
 const CARRIED_MAX: usize = 128;
 
-/// The result of a call on the fast path, with its stream.
-type Answer = (u32, Result<Payload, Status>);
 /// A request on the general path, until its response head is ready.
 type Routed = Abortable<Pin<Box<dyn Future<Output = (u32, Response<Body>)> + Send>>>;
 
@@ -112,23 +105,20 @@ pub(crate) async fn serve<B: Backend>(
 ) -> Result<(), Fault> {
     let limits = front.limits;
     let heads = if front.service.says_confirmations() { Heads::Various } else { Heads::Alike };
+    let connection = Connection::new(
+        limits.streams_max,
+        front.service.options().request_bytes_max + grpc::OVERHEAD,
+        front.scope,
+        heads,
+        certificate_name,
+        front.service.requests_budget().clone(),
+        front.service.answers_budget(),
+        begun,
+    );
     let mut driver = Driver {
         front,
-        connection: Connection::new(
-            limits.streams_max,
-            front.service.options().request_bytes_max + grpc::OVERHEAD,
-            front.scope,
-            heads,
-            certificate_name,
-            front.service.requests_budget().clone(),
-            front.service.answers_budget(),
-            begun,
-        ),
-        calls: FuturesUnordered::new(),
-        call: |stream, call: Call, admitted, message| carry_out(front, stream, call, admitted, message),
-        open: 0,
-        reads: Reads::new(),
-        completed: Vec::new(),
+        calls: Calls::new(&front.service, connection.completions.clone()),
+        connection,
         routed: FuturesUnordered::new(),
         bodies: FuturesUnordered::new(),
         asked: false,
@@ -150,32 +140,6 @@ pub(crate) async fn serve<B: Backend>(
     outcome
 }
 
-/// Handles a call on the fast path.
-async fn carry_out<B: Backend>(
-    front: &Front<B>,
-    stream: u32,
-    call: Call,
-    admitted: Option<Admitted<'_>>,
-    message: Bytes,
-) -> Answer {
-    let service = &front.service;
-    let metrics = service.metrics();
-    let tally = metrics.start_call(call.method, &call.metadata);
-    metrics.received_bytes.fetch_add(message.len() as u64, Relaxed);
-    let answer = match call.metadata.timeout {
-        None => service.carry_out(admitted, call.method, &call.metadata, message).await,
-        // Boxed to keep the future of calls without a deadline small.
-        Some(timeout) => {
-            let answering = Box::pin(service.carry_out(admitted, call.method, &call.metadata, message));
-            tokio::time::timeout(timeout, answering)
-                .await
-                .unwrap_or_else(|_| Err(status::deadline_exceeded()))
-        }
-    };
-    tally.end_with(&answer);
-    (stream, answer)
-}
-
 /// Why a connection is no longer polled.
 enum Pause {
     /// Everything is written, and nothing more will be.
@@ -185,16 +149,10 @@ enum Pause {
 }
 
 /// A connection and its pending futures.
-struct Driver<'a, B, C, F> {
+struct Driver<'a, B> {
     front: &'a Arc<Front<B>>,
     connection: Connection,
-    calls: FuturesUnordered<F>,
-    call: C,
-    /// Calls without a future that wait for their outcome.
-    open: usize,
-    reads: Reads<'a>,
-    /// A reused buffer for calls that have one.
-    completed: Vec<CompletedCall>,
+    calls: Calls<'a, B>,
     routed: FuturesUnordered<Routed>,
     bodies: FuturesUnordered<Abortable<NextFrame>>,
     /// Whether there are bodies that have not been polled yet.
@@ -203,12 +161,7 @@ struct Driver<'a, B, C, F> {
     tick: tokio::time::Interval,
 }
 
-impl<'a, B, C, F> Driver<'a, B, C, F>
-where
-    B: Backend,
-    C: Fn(u32, Call, Option<Admitted<'a>>, Bytes) -> F,
-    F: Future<Output = Answer>,
-{
+impl<B: Backend> Driver<'_, B> {
     /// Serves the connection until it is done, or until `end`; returns the socket.
     async fn run_until<S: Stream>(
         &mut self,
@@ -236,8 +189,7 @@ where
     fn poll(&mut self, socket: &mut impl Stream, context: &mut Context<'_>) -> Poll<Result<Pause, Fault>> {
         if self.tick.poll_tick(context).is_ready() {
             self.connection.tick()?;
-            self.connection.completions.shrink();
-            self.completed.shrink_to_fit();
+            self.calls.shrink();
             // Polled again to register the waker for the next tick.
             let _ = self.tick.poll_tick(context);
         }
@@ -255,7 +207,7 @@ where
             }
             // While the peer does not read, this is pending; other events still wake the task.
             let flushed = self.connection.buffer().poll_flush(socket, context)?;
-            if self.connection.is_finished() && self.running() == 0 {
+            if self.connection.is_finished() && self.calls.len() == 0 {
                 return flushed.map(|()| Ok(Pause::Done));
             }
             if late || begun >= BEGUN_MAX || (flushed.is_ready() && !self.connection.ready.is_empty()) {
@@ -298,34 +250,23 @@ where
 
     /// Starts the requested calls; returns their number.
     fn begin_jobs(&mut self) -> usize {
+        if self.connection.jobs.is_empty() {
+            return 0;
+        }
         let mut jobs = std::mem::take(&mut self.connection.jobs);
-        let count = jobs.len();
+        let (count, now) = (jobs.len(), tokio::time::Instant::now());
         let messages = self.connection.take_messages();
         for job in jobs.drain(..) {
             match job {
-                Job::Call(stream, call, message)
-                    if self.front.service.is_short(call.method, &call.metadata) =>
-                {
-                    let place =
-                        ConnectionCall { completions: self.connection.completions.clone(), call: stream };
-                    match self.front.service.begin_put(&call.metadata, message.within(&messages), place) {
-                        Ok(()) => self.open += 1,
-                        Err(status) => self.connection.answer(stream, Err(status)),
-                    }
+                Job::Call(stream, call, _) if self.connection.is_hoarding() => {
+                    let status = status::not_begun();
+                    self.front.service.metrics().start_call(call.method, &call.metadata).end(status.code);
+                    self.connection.answer(stream, Err(status));
                 }
                 Job::Call(stream, call, message) => {
-                    let admitted = match self.connection.is_hoarding() {
-                        true => Err(status::not_begun()),
-                        false => self.front.service.admit(call.method),
-                    };
-                    match admitted {
-                        // The call counts as in flight from now on, before it is first polled.
-                        Ok(admitted) => self.begin_call(stream, call, admitted, message, &messages),
-                        Err(status) => {
-                            let metrics = self.front.service.metrics();
-                            metrics.start_call(call.method, &call.metadata).end(status.code);
-                            self.connection.answer(stream, Err(status));
-                        }
+                    if let Some((_, answer)) = self.calls.begin(stream, call, message.within(&messages), now)
+                    {
+                        self.connection.answer(stream, answer);
                     }
                 }
                 Job::Route(stream, request, abort) => {
@@ -335,72 +276,28 @@ where
                 }
             }
         }
-        self.reads.request_fence(&self.front.service);
         self.connection.jobs = jobs;
         count
-    }
-
-    fn begin_call(
-        &mut self,
-        stream: u32,
-        call: Call,
-        admitted: Option<Admitted<'a>>,
-        message: Message,
-        messages: &Bytes,
-    ) {
-        if call.method != Method::Range {
-            return self.calls.push((self.call)(stream, call, admitted, message.apart(messages)));
-        }
-        let service = &self.front.service;
-        let body = message.within(messages);
-        match service.begin_read(stream, &call.metadata, admitted, &body) {
-            BegunRead::Waiting(read) => self.reads.push(read),
-            BegunRead::Readable(read) => match service.end_read(read, &Ok(())) {
-                Ok((stream, answer)) => self.connection.answer(stream, answer),
-                Err(step) => self.reads.push_step(step),
-            },
-            BegunRead::Other(admitted) => {
-                self.calls.push((self.call)(stream, call, admitted, Bytes::copy_from_slice(&body)));
-            }
-        }
     }
 
     /// Whether the connection has ended, and all its output is written.
     fn is_done(&mut self) -> bool {
         let is_flushed = self.connection.buffer().len() == 0 && !self.connection.buffer().is_stuck();
-        is_flushed && self.connection.is_finished() && self.running() == 0
-    }
-
-    /// Calls on the fast path in flight, including those whose stream was reset.
-    fn running(&self) -> usize {
-        self.calls.len() + self.open + self.reads.len()
+        is_flushed && self.connection.is_finished() && self.calls.len() == 0
     }
 
     /// Polls pending calls; whether any was ready, and whether the time limit ended the loop.
     fn poll_answers(&mut self, context: &mut Context<'_>) -> (bool, bool) {
-        let (mut any, mut late) = (false, false);
         self.asked = false;
-        self.connection.completions.take_completed(&mut self.completed, context.waker());
-        self.open -= self.completed.len();
-        for completed in self.completed.drain(..) {
-            let (stream, answer) = self.front.service.end_put(completed);
-            self.connection.answer(stream, answer);
-            any = true;
-        }
+        self.calls.refresh(context);
         let begun = Instant::now();
-        let mut answers = 0;
-        let service = &self.front.service;
-        while !late && let Poll::Ready((stream, answer)) = self.reads.poll_next(service, context) {
+        let (mut answers, mut late) = (0, false);
+        while !late && let Some((stream, answer)) = self.calls.next_answer(context) {
             self.connection.answer(stream, answer);
             answers += 1;
             late = answers % ANSWERS_UNTIMED == 0 && begun.elapsed() > ANSWERING_MAX;
         }
-        while !late && let Poll::Ready(Some((stream, answer))) = self.calls.poll_next_unpin(context) {
-            self.connection.answer(stream, answer);
-            answers += 1;
-            late = answers % ANSWERS_UNTIMED == 0 && begun.elapsed() > ANSWERING_MAX;
-        }
-        any |= answers > 0;
+        let mut any = answers > 0;
         while !late && let Poll::Ready(Some(answer)) = self.routed.poll_next_unpin(context) {
             if let Ok((stream, response)) = answer {
                 self.connection.respond(stream, response);
@@ -416,15 +313,8 @@ where
             any = true;
             late = begun.elapsed() > ANSWERING_MAX;
         }
-        self.connection.bound_orphans(self.running());
+        self.connection.bound_orphans(self.calls.len());
         (any, late)
-    }
-}
-
-/// Later outcomes are dropped.
-impl<B, C, F> Drop for Driver<'_, B, C, F> {
-    fn drop(&mut self) {
-        self.connection.completions.close();
     }
 }
 

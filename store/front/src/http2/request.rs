@@ -1,16 +1,18 @@
 //! Decodes header blocks into requests.
 //!
-//! Once its HPACK table is filled, a client sends identical blocks of a few indices for each request. A cache of
-//! decoded blocks reduces the next one to a comparison of some ten bytes.
+//! A client sends the same fields with each call of a method, except for the value of `grpc-timeout`. So a connection
+//! remembers its last calls, and a known one costs a comparison of the fields instead of a header map. A client whose
+//! timeout is constant even sends identical blocks, of some ten bytes, and these are not decoded at all.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, Version, header};
 use synod_api::{Method, Shape};
 use synod_http2::hpack::{Decoder, Field, HpackError};
 
-use crate::call::metadata::Metadata;
+use crate::call::metadata::{Metadata, parse_timeout};
 use crate::grpc;
 use crate::http::Scope;
 use crate::service::says_confirmations;
@@ -18,10 +20,10 @@ use crate::service::says_confirmations;
 /// Uncompressed bytes of a request's headers; more get status 431.
 pub(super) const FIELDS_MAX: usize = 64 * 1024;
 
-/// Cached header blocks of a connection.
+/// Cached calls of a connection.
 const KNOWN_MAX: usize = 8;
-/// Longer blocks are not cached: frequent ones consist of a few indices.
-const KNOWN_BYTES_MAX: usize = 1024;
+/// Longer blocks and header lists are not cached.
+const KNOWN_BYTES_MAX: usize = 2048;
 
 /// A unary gRPC call.
 #[derive(Clone)]
@@ -29,6 +31,41 @@ pub(super) struct Call {
     pub method: Method,
     /// Shared by the calls with the same headers, which keeps their streams small.
     pub metadata: Arc<Metadata>,
+    /// `grpc-timeout`, which is not in `metadata`, because it differs from call to call.
+    pub timeout: Option<Duration>,
+}
+
+/// A cached call.
+struct KnownCall {
+    fields: Box<[Field]>,
+    /// The position of `grpc-timeout` among the fields.
+    timeout_at: Option<usize>,
+    /// The last block of this call, while the HPACK table is unchanged; otherwise empty.
+    block: Vec<u8>,
+    call: Call,
+}
+
+impl KnownCall {
+    /// Whether these are the call's fields, with any valid timeout. If so, the call gets that timeout.
+    fn adopts(&mut self, fields: &[Field]) -> bool {
+        let is_same = |(at, (known, field)): (usize, (&Field, &Field))| {
+            (known.value == field.value || Some(at) == self.timeout_at) && known.name == field.name
+        };
+        if self.fields.len() != fields.len() || !self.fields.iter().zip(fields).enumerate().all(is_same) {
+            return false;
+        }
+        let Some(at) = self.timeout_at else { return true };
+        parse_timeout(&fields[at].value).map(|timeout| self.call.timeout = Some(timeout)).is_ok()
+    }
+
+    /// The call; `block` is remembered if it will mean the same again.
+    fn sent_as(&mut self, block: &[u8], is_repeatable: bool) -> Asked {
+        self.block.clear();
+        if is_repeatable && block.len() <= KNOWN_BYTES_MAX {
+            self.block.extend_from_slice(block);
+        }
+        Asked::Call(self.call.clone())
+    }
 }
 
 /// The request in a header block.
@@ -59,7 +96,7 @@ pub(super) struct Reader {
     heads: Heads,
     /// The name in the client's certificate.
     certificate_name: Option<String>,
-    known: Vec<(Box<[u8]>, Call)>,
+    known: Vec<KnownCall>,
     fields: Vec<Field>,
 }
 
@@ -75,30 +112,45 @@ impl Reader {
 
     /// Decodes the header block of a request.
     pub(super) fn request(&mut self, block: &[u8]) -> Result<Asked, HpackError> {
-        if let Some((_, call)) = self.known.iter().find(|(known, _)| **known == *block) {
-            return Ok(Asked::Call(call.clone()));
+        if let Some(known) = self.known.iter().find(|known| known.block == block && !block.is_empty()) {
+            return Ok(Asked::Call(known.call.clone()));
         }
         let decoded = self.decode(block)?;
         if decoded.cut {
             self.fields = Vec::new();
             return Ok(Asked::TooLarge);
         }
-        let assembled = assemble(&self.fields);
-        self.fields.clear();
-        let Some(request) = assembled else { return Ok(Asked::Malformed) };
+        if let Some(known) =
+            self.known.iter_mut().find_map(|known| known.adopts(&self.fields).then_some(known))
+        {
+            self.fields.clear();
+            return Ok(known.sent_as(block, decoded.repeatable));
+        }
+        let fields = std::mem::take(&mut self.fields);
+        let Some(request) = assemble(&fields) else { return Ok(Asked::Malformed) };
         if request.headers().contains_key(header::CONTENT_LENGTH) {
             // Only the general path counts the bytes of a body. gRPC clients send no length.
             let length = content_length(request.headers());
             return Ok(length.map_or(Asked::Malformed, |_| Asked::Plain(Box::new(request), length)));
         }
         let Some(call) = self.call(&request) else { return Ok(Asked::Plain(Box::new(request), None)) };
-        if decoded.repeatable && block.len() <= KNOWN_BYTES_MAX {
-            if self.known.len() == KNOWN_MAX {
-                self.known.remove(0);
-            }
-            self.known.push((block.into(), call.clone()));
+        // A call with a span is never sent again.
+        if call.metadata.parent.is_some() || fields.iter().map(Field::size).sum::<usize>() > KNOWN_BYTES_MAX {
+            return Ok(Asked::Call(call));
         }
-        Ok(Asked::Call(call))
+        if self.known.len() == KNOWN_MAX {
+            self.known.remove(0);
+        }
+        // Of several timeouts the last one counts, also under the gateway's prefix.
+        let is_timeout =
+            |field: &Field| matches!(&field.name[..], b"grpc-timeout" | b"grpc-metadata-grpc-timeout");
+        let timeout_at = fields.iter().rposition(is_timeout);
+        let mut known = KnownCall { fields: fields.into(), timeout_at, block: Vec::new(), call };
+        let asked = known.sent_as(block, decoded.repeatable);
+        // Most connections make one kind of call.
+        self.known.reserve_exact(1);
+        self.known.push(known);
+        Ok(asked)
     }
 
     /// Decodes trailers; whether they are valid. Their fields are not used, but the HPACK table must stay in sync.
@@ -112,7 +164,7 @@ impl Reader {
         let decoded = self.decoder.decode(block, FIELDS_MAX, &mut self.fields)?;
         if !decoded.repeatable {
             // The table has changed, so the same bytes may mean other fields now.
-            self.known.clear();
+            self.known.iter_mut().for_each(|known| known.block.clear());
         }
         Ok(decoded)
     }
@@ -131,7 +183,8 @@ impl Reader {
             !metadata.extensions.wants_token && (self.heads == Heads::Alike || !says_confirmations(method));
         // A call without a time limit must be cancelled when its client disconnects, which the fast path does not do.
         let short = identity && plain && method.shape() == Shape::Unary && !method.waits_for_others();
-        short.then(|| Call { method, metadata: Arc::new(metadata) })
+        let timeout = metadata.timeout.take();
+        short.then(|| Call { method, metadata: Arc::new(metadata), timeout })
     }
 }
 
@@ -283,8 +336,33 @@ mod tests {
         let mut other = BytesMut::new();
         put_remembered(&mut other, b"x", b"y");
         reader.trailers(&other).unwrap();
-        assert!(reader.known.is_empty());
         assert_eq!(what(reader.request(&again)), "malformed");
+        assert_eq!(what(reader.request(&[])), "malformed");
+    }
+
+    /// Go's client adds each call's timeout to the HPACK table. Such calls share their metadata and keep their own
+    /// timeouts; any other difference makes another call.
+    #[test]
+    fn calls_are_known_whatever_their_timeout() {
+        let mut reader = Reader::new(Scope::Clients, Heads::Alike, None);
+        let mut read = |timeout: &str, token: &str, is_indexed: bool| {
+            let mut sent = block(&PUT);
+            let put = if is_indexed { put_remembered } else { put_literal };
+            put(&mut sent, b"grpc-timeout", timeout.as_bytes());
+            put_literal(&mut sent, b"token", token.as_bytes());
+            match reader.request(&sent) {
+                Ok(Asked::Call(call)) => Some(call),
+                _ => None,
+            }
+        };
+        let first = read("9S", "a", true).unwrap();
+        for (seconds, is_indexed) in [(1, true), (2, false), (2, false), (3, false), (2, false), (4, true)] {
+            let call = read(&format!("{seconds}S"), "a", is_indexed).unwrap();
+            assert_eq!(call.timeout, Some(Duration::from_secs(seconds)));
+            assert!(Arc::ptr_eq(&call.metadata, &first.metadata));
+        }
+        assert_eq!(read("9S", "b", true).unwrap().metadata.credentials.token.as_ref().unwrap(), "b");
+        assert!(read("soon", "a", true).is_none(), "the general path refuses it");
     }
 
     /// A listener for metrics serves no calls.

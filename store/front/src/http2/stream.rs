@@ -95,14 +95,6 @@ impl Message {
             Message::Apart(message) => message,
         }
     }
-
-    /// The message in a buffer of its own.
-    pub(super) fn apart(self, messages: &Bytes) -> Bytes {
-        match self {
-            Message::Among(place) => Bytes::copy_from_slice(&messages[place]),
-            Message::Apart(message) => message,
-        }
-    }
 }
 
 /// A unary call's message that arrives in several frames.

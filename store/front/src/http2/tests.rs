@@ -52,7 +52,7 @@ fn any_reads_give_the_same_calls() {
             let among = connection.take_messages();
             for job in connection.jobs.drain(..) {
                 let Job::Call(_, _, message) = job else { panic!("a put takes the fast path") };
-                received.push(message.apart(&among));
+                received.push(message.within(&among));
             }
         }
         assert!(received == messages, "reads of {size}");

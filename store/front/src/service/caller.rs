@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use http::HeaderValue;
 use sha2::{Digest, Sha256};
 use synod_api::Method;
 use synod_kv::auth::{Auth, Caller};
@@ -154,6 +155,12 @@ impl Requester {
     }
 }
 
+/// The token in the value of its header.
+fn token_text(value: &HeaderValue) -> Option<&str> {
+    let text = value.to_str().ok()?;
+    Some(text.strip_prefix("Bearer ").unwrap_or(text))
+}
+
 /// The letters of a simple token, and the index of its login.
 fn parts(token: &str) -> Option<(&str, u64)> {
     let (letters, index) = token.split_once('.')?;
@@ -190,16 +197,38 @@ impl<B: Backend> Service<B> {
 
     /// The user of a call.
     pub(super) async fn identify(&self, metadata: &Metadata) -> Result<Requester, OpError> {
+        // Before the lookup, so that a login that is applied in between is not missed.
+        let login = self.unapplied_login(metadata);
+        match (self.identify_now(metadata), login) {
+            // Another member knows the token already, and this one will in a moment.
+            (Err(_), Some(index)) => {
+                let reaching = self.backend.reach(vec![Place::Index(index)]);
+                // Whether it came in time shows in what is known then.
+                let _ = tokio::time::timeout(LOGIN_PATIENCE, reaching).await;
+                self.identify_now(metadata)
+            }
+            (who, _) => who,
+        }
+    }
+
+    /// The index of the login of a call's simple token, if this member has not applied it yet.
+    fn unapplied_login(&self, metadata: &Metadata) -> Option<u64> {
+        let TokenKind::Simple { .. } = self.options.auth.tokens else { return None };
+        let (_, index) = parts(token_text(metadata.credentials.token.as_ref()?)?)?;
+        (self.backend.standing().applied < index).then_some(index)
+    }
+
+    /// The user of a call, by the logins that this member has applied.
+    pub(super) fn identify_now(&self, metadata: &Metadata) -> Result<Requester, OpError> {
         if !self.is_guarded() {
             return Ok(Requester::default());
         }
         let (caller, proof) = match (&metadata.credentials.token, &metadata.credentials.certificate_name) {
             (Some(token), _) => {
-                let token = token.to_str().map_err(|_| OpError::TokenInvalid)?;
-                let token = token.strip_prefix("Bearer ").unwrap_or(token);
+                let token = token_text(token).ok_or(OpError::TokenInvalid)?;
                 let (known, proof) = match &self.options.auth.tokens {
                     TokenKind::Jwt(jwt) => (jwt.verify(token), Proof::AtRevision),
-                    TokenKind::Simple { ttl } => (self.logged_in(token, *ttl).await, Proof::Standing),
+                    TokenKind::Simple { ttl } => (self.logged_in(token, *ttl), Proof::Standing),
                 };
                 (known.ok_or(OpError::TokenInvalid)?, proof)
             }
@@ -212,28 +241,15 @@ impl<B: Backend> Service<B> {
     }
 
     /// The user of a simple token.
-    async fn logged_in(&self, token: &str, ttl: Duration) -> Option<Caller> {
-        let (letters, index) = parts(token)?;
-        let digest = digest(letters);
-        let look = || {
-            let store = self.backend.store().read();
-            let name = store.tokens().user(&digest, self.auth_seconds(), ttl.as_secs())?.to_owned();
-            Some(Caller { name, revision: 0 })
-        };
-        match look() {
-            // Another member knows the token already, and this one will in a moment.
-            None if self.backend.standing().applied < index => {
-                let reaching = self.backend.reach(vec![Place::Index(index)]);
-                // Whether it came in time shows in what is known then.
-                let _ = tokio::time::timeout(LOGIN_PATIENCE, reaching).await;
-                look()
-            }
-            known => known,
-        }
+    fn logged_in(&self, token: &str, ttl: Duration) -> Option<Caller> {
+        let digest = digest(parts(token)?.0);
+        let store = self.backend.store().read();
+        let name = store.tokens().user(&digest, self.auth_seconds(), ttl.as_secs())?.to_owned();
+        Some(Caller { name, revision: 0 })
     }
 
     /// An operation in its caller's name, if the caller may have it carried out.
-    fn signed(&self, who: &Requester, op: &Op) -> Result<Op, OpError> {
+    pub(super) fn signed(&self, who: &Requester, op: &Op) -> Result<Op, OpError> {
         let store = self.backend.store().read();
         if !store.is_guarded() {
             return Ok(op.clone());

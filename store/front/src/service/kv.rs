@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use synod_api::etcdserverpb as pb;
 use synod_core::Role;
-use synod_kv::op::{DeleteRange, Op, OpReply, Put, RangeRequest, Txn, TxnOp};
+use synod_kv::op::{DeleteRange, Op, OpReply, RangeRequest, Txn, TxnOp};
 use synod_kv::range::{RangeCursor, StreamPace};
 use synod_kv::view::View;
 use synod_kv::{OpError, Store};
@@ -86,6 +86,37 @@ fn reads_several(op: &TxnOp) -> bool {
         TxnOp::DeleteRange(delete) => former(delete).is_some(),
         TxnOp::Txn(_) => true,
         TxnOp::Put(_) | TxnOp::Empty => false,
+    }
+}
+
+/// Whether a transaction may compare or return many pairs.
+fn covers_ranges(txn: &Txn) -> bool {
+    txn.compare.iter().any(|compare| !compare.range_end.is_empty())
+        || txn.success.iter().chain(&txn.failure).any(reads_several)
+}
+
+/// Whether memory must be reserved for the response of a write before it is proposed.
+pub(super) fn needs_room(op: &Op) -> bool {
+    match op {
+        Op::DeleteRange(delete) => former(delete).is_some(),
+        Op::Txn(txn) => covers_ranges(txn),
+        _ => false,
+    }
+}
+
+/// Whether the reply of a write still has reads to do, which are too long for the event loop.
+pub(super) fn is_unread(reply: &OpReply) -> bool {
+    matches!(reply, OpReply::Txn(txn) if txn.is_unread())
+}
+
+/// The response of a write, with the revision of its reply.
+fn encode_write(header: reply::Header, reply: &OpReply) -> Result<Payload, Status> {
+    let at = |revision| reply::Header { revision, ..header };
+    match reply {
+        OpReply::Put(put) => Ok(reply::put(&at(put.revision), put)),
+        OpReply::DeleteRange(delete) => Ok(reply::delete_range(&at(delete.revision), delete)),
+        OpReply::Txn(txn) => Ok(reply::txn(&at(txn.revision), txn)),
+        other => Err(status::mismatched(other)),
     }
 }
 
@@ -249,46 +280,70 @@ impl<B: Backend> Service<B> {
         Ok(store.freeze_view())
     }
 
-    pub(super) async fn put(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
-        let put = self.check_put(body)?;
-        let (_, reply) = self.propose(who, Op::Put(put)).await?;
-        self.put_answer(&reply)
-    }
-
-    pub(super) fn check_put(&self, body: Bytes) -> Result<Put, Status> {
+    pub(super) fn check_put(&self, body: Bytes) -> Result<Op, Status> {
         self.refuse_learner()?;
         self.check_size(&body)?;
         let put = request::put(body)?;
         self.allow(if put.lease == 0 { Call::Write } else { Call::WriteLeased }, Level::Linearizable)?;
-        Ok(put)
+        Ok(Op::Put(put))
     }
 
-    pub(super) fn put_answer(&self, reply: &OpReply) -> Result<Payload, Status> {
-        match reply {
-            OpReply::Put(reply) => Ok(reply::put(&self.header(reply.revision), reply)),
-            other => Err(status::mismatched(other)),
-        }
-    }
-
-    pub(super) async fn delete_range(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) fn check_delete(&self, body: Bytes) -> Result<Op, Status> {
         self.refuse_learner()?;
         self.check_size(&body)?;
         let delete = request::delete_range(body)?;
         self.allow(Call::Write, Level::Linearizable)?;
-        let (former, op) = (former(&delete), Op::DeleteRange(delete));
-        self.judge(who, &op).await?;
-        let room = match former {
-            Some(read) => Some(Box::pin(self.make_room(vec![read], &[])).await?),
-            None => None,
-        };
-        match self.propose(who, op).await? {
-            (_, OpReply::DeleteRange(reply)) => {
-                let header = self.header(reply.revision);
-                let writing = move || reply::delete_range(&header, &reply);
-                run_if_large(room.map_or(0, |room| room.share.bytes()), writing).await
-            }
-            (_, other) => Err(status::mismatched(&other)),
+        Ok(Op::DeleteRange(delete))
+    }
+
+    /// Decodes a transaction, and checks it if it writes.
+    pub(super) fn check_txn(&self, body: Bytes) -> Result<Txn, Status> {
+        self.refuse_learner()?;
+        let size = self.check_size(&body);
+        let txn = request::txn(body, self.options.txn_ops_max)?;
+        if !txn.is_read_only() {
+            size?;
+            self.allow_txn(&txn)?;
         }
+        Ok(txn)
+    }
+
+    /// Proposes a checked put, deletion or transaction, and returns its response.
+    pub(super) async fn write(&self, who: &Requester, op: Op) -> Result<Payload, Status> {
+        let mut room = None;
+        if needs_room(&op) {
+            self.judge(who, &op).await?;
+            room = match &op {
+                Op::Txn(txn) => self.room_for(txn).await?,
+                Op::DeleteRange(delete) => {
+                    Some(Box::pin(self.make_room(Vec::from_iter(former(delete)), &[])).await?)
+                }
+                _ => None,
+            };
+        }
+        let (_, reply) = self.propose(who, op).await?;
+        self.write_answer(reply, room.as_ref().map_or(0, |room| room.share.bytes())).await
+    }
+
+    /// The response of a write that is neither large nor [unread](is_unread).
+    pub(super) fn write_answer_now(&self, reply: &OpReply) -> Result<Payload, Status> {
+        encode_write(self.header(0), reply)
+    }
+
+    /// The response of any write, which is expected to have this many bytes.
+    pub(super) async fn write_answer(&self, mut reply: OpReply, bytes: usize) -> Result<Payload, Status> {
+        let (header, is_unread) = (self.header(0), is_unread(&reply));
+        let writing = move || {
+            if let OpReply::Txn(txn) = &mut reply {
+                txn.read();
+            }
+            encode_write(header, &reply)
+        };
+        if is_unread {
+            let _turn = self.broad.acquire().await;
+            return run_long(writing).await?;
+        }
+        run_if_large(bytes, writing).await?
     }
 
     pub(super) async fn txn(
@@ -297,9 +352,7 @@ impl<B: Backend> Service<B> {
         metadata: &Metadata,
         body: Bytes,
     ) -> Result<Payload, Status> {
-        self.refuse_learner()?;
-        let size = self.check_size(&body);
-        let txn = request::txn(body, self.options.txn_ops_max)?;
+        let txn = self.check_txn(body)?;
         if txn.is_read_only() {
             let _admitted = self.reads.admit()?;
             let mut needs = Needs::default();
@@ -329,35 +382,12 @@ impl<B: Backend> Service<B> {
             let reading = move || view.read_txn(&txn).map(|reply| reply::txn(&header, &reply));
             return Ok(run_long(reading).await??);
         }
-        size?;
-        self.allow_txn(&txn)?;
-        let op = Op::Txn(txn);
-        self.judge(who, &op).await?;
-        let room = match &op {
-            Op::Txn(txn) => self.room_for(txn).await?,
-            _ => None,
-        };
-        match self.propose(who, op).await? {
-            (_, OpReply::Txn(mut reply)) => {
-                let (header, is_unread) = (self.header(reply.revision), reply.is_unread());
-                let writing = move || {
-                    reply.read();
-                    reply::txn(&header, &reply)
-                };
-                if is_unread {
-                    let _turn = self.broad.acquire().await;
-                    return run_long(writing).await;
-                }
-                run_if_large(room.map_or(0, |room| room.share.bytes()), writing).await
-            }
-            (_, other) => Err(status::mismatched(&other)),
-        }
+        self.write(who, Op::Txn(txn)).await
     }
 
     /// Reserves memory for the reads of a transaction.
     async fn room_for(&self, txn: &Txn) -> Result<Option<Room>, Status> {
-        let compares = txn.compare.iter().any(|compare| !compare.range_end.is_empty());
-        if !compares && !txn.success.iter().chain(&txn.failure).any(reads_several) {
+        if !covers_ranges(txn) {
             return Ok(None);
         }
         let (mut reads, mut compared) = (Vec::new(), Vec::new());

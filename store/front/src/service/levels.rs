@@ -51,6 +51,12 @@ impl<B: Backend> Service<B> {
         self.backend.contract().check(call, level)
     }
 
+    /// Checks that the protocol and this member serve a read at this level.
+    pub(super) fn allow_read(&self, call: Call, level: Level) -> Result<(), Status> {
+        self.allow(call, level)?;
+        if level == Level::Linearizable { self.refuse_learner() } else { Ok(()) }
+    }
+
     /// Waits until the replica is as fresh as the read requires. `serializable` is the request's field.
     pub(super) async fn ready_to_read(
         &self,
@@ -59,9 +65,8 @@ impl<B: Backend> Service<B> {
         call: Call,
     ) -> Result<(), Status> {
         let level = metadata.level(serializable);
-        self.allow(call, level)?;
+        self.allow_read(call, level)?;
         if level == Level::Linearizable {
-            self.refuse_learner()?;
             return self.fence().await;
         }
         match metadata.extensions.staleness_max {

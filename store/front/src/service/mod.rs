@@ -154,7 +154,7 @@ impl<B: Backend> Service<B> {
 
     /// Admits a call, which counts until the result is dropped, or refuses it because too many are in flight. Puts and
     /// transactions are counted when they are proposed.
-    pub(crate) fn admit(&self, method: Method) -> Result<Option<Admitted<'_>>, Status> {
+    fn admit(&self, method: Method) -> Result<Option<Admitted<'_>>, Status> {
         match method {
             Method::Range => Ok(Some(self.reads.admit()?)),
             _ => Ok(None),
@@ -162,16 +162,14 @@ impl<B: Backend> Service<B> {
     }
 
     /// [`Service::unary`] for an admitted call.
-    pub(crate) async fn carry_out(
+    async fn carry_out(
         &self,
         admitted: Option<Admitted<'_>>,
         method: Method,
         metadata: &Metadata,
         body: Bytes,
     ) -> Result<Payload, Status> {
-        if metadata.leader_required && self.backend.lacks_leader() {
-            return Err(status::no_leader());
-        }
+        self.require_leader(metadata)?;
         if !metadata.extensions.session.is_empty() {
             Box::pin(self.follow(&metadata.extensions.session)).await?;
         }
@@ -182,15 +180,12 @@ impl<B: Backend> Service<B> {
             true => Box::pin(self.authorize(method, metadata)).await?,
             false => Requester::default(),
         };
+        self.refuse_overload(method)?;
         match method {
-            // Under overload most calls end here, so this check comes first and is cheap.
-            Method::Put | Method::DeleteRange if self.backend.is_overloaded() => {
-                Err(status::too_many_requests())
-            }
             Method::Range => self.range(&who, admitted, metadata, body).await,
-            Method::Put => self.put(&who, body).await,
+            Method::Put => self.write(&who, self.check_put(body)?).await,
             Method::Txn => self.txn(&who, metadata, body).await,
-            Method::DeleteRange => self.delete_range(&who, body).await,
+            Method::DeleteRange => self.write(&who, self.check_delete(body)?).await,
             // The rest is boxed to keep the future of the frequent calls small.
             _ => Box::pin(self.seldom(&who, method, metadata, body)).await,
         }
@@ -291,9 +286,7 @@ impl<B: Backend> Service<B> {
         let service = self.clone();
         let Metadata { leader_required, .. } = metadata;
         Box::pin(async move {
-            if leader_required && service.backend.lacks_leader() {
-                return Err(status::no_leader());
-            }
+            service.require_leader(&metadata)?;
             if !matches!(method, Method::Snapshot | Method::HealthWatch | Method::Reflection) {
                 service.refuse_learner()?;
             }
@@ -333,6 +326,20 @@ impl<B: Backend> Service<B> {
                 return;
             }
         }
+    }
+
+    fn require_leader(&self, metadata: &Metadata) -> Result<(), Status> {
+        if metadata.leader_required && self.backend.lacks_leader() {
+            Err(status::no_leader())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Under overload most calls end here, so this check comes before decoding.
+    fn refuse_overload(&self, method: Method) -> Result<(), Status> {
+        let is_write = matches!(method, Method::Put | Method::DeleteRange);
+        if is_write && self.backend.is_overloaded() { Err(status::too_many_requests()) } else { Ok(()) }
     }
 
     fn refuse_learner(&self) -> Result<(), Status> {
@@ -376,7 +383,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Waits until the store includes every write acknowledged before.
-    async fn fence(&self) -> Result<(), Status> {
+    pub(crate) async fn fence(&self) -> Result<(), Status> {
         self.backend.fence().await.map_err(|failure| {
             self.metrics.fences_failed.fetch_add(1, Relaxed);
             failure.into()

@@ -1,174 +1,215 @@
-//! Calls without a future of their own: puts, and reads of single keys.
+//! The start and the end of a unary call on an HTTP/2 connection.
 //!
-//! Nearly all calls are of these kinds, and a future, a channel and a wake-up for each would be a large part of their
-//! cost. A put's outcome arrives through the connection's completions. The reads that arrive together on a connection
-//! wait for one fence. Calls with anything special (a deadline, a session, authentication) take the general way.
+//! Nearly all calls are writes and reads of keys, and a future, a channel, a timer and a wake-up for each would be a
+//! large part of their cost. So they wait as plain data in their connection: a write for its outcome, which arrives
+//! through the connection's completions, and a read for a fence that it shares with those that arrived with it. A call
+//! gets a future only if it has to wait for something else. Checks and responses are the handlers' own in both cases.
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use synod_api::Method;
+use synod_kv::OpError;
 use synod_kv::op::{Op, RangeRequest};
+use tokio::time::{Instant, timeout_at};
 
-use super::Service;
 use super::caller::Requester;
-use super::kv::read_of;
+use super::kv::{is_unread, needs_room, read_of};
+use super::{Pending, Service};
 use crate::backend::{Backend, Waiter};
 use crate::call::admission::Admitted;
-use crate::call::completions::{CompletedCall, ConnectionCall, PendingCall};
+use crate::call::completions::{Completions, ConnectionCall, PendingCall};
 use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
 use crate::contract::Level;
 use crate::convert::request;
 use crate::metrics::Tally;
+use crate::outcome::{Failure, Outcome};
 use crate::status::{self, Status};
 
-/// A read of a single key that has begun.
+/// The result of a call, with its stream.
+pub(crate) type Answer = (u32, Result<Payload, Status>);
+
+/// The rest of a call that needs a future; it ends at the call's deadline.
+pub(crate) type CallFuture<'a> = Pin<Box<dyn Future<Output = Answer> + Send + 'a>>;
+
+/// What every call in flight has.
+pub(crate) struct OpenCall {
+    pub(crate) stream: u32,
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) tally: Tally,
+}
+
+/// A write that waits for its outcome.
+pub(crate) struct PendingWrite<'a> {
+    pub(crate) call: OpenCall,
+    /// A user's operation, to be proposed again if users or roles change on its way.
+    retry: Option<Box<(Requester, Op)>>,
+    _pending: Pending<'a>,
+}
+
+/// A read that waits for its fence, or for its turn.
 pub(crate) struct PendingRead<'a> {
-    /// The HTTP/2 stream.
-    call: u32,
+    pub(crate) call: OpenCall,
+    who: Requester,
     range: RangeRequest,
-    tally: Tally,
     admitted: Option<Admitted<'a>>,
 }
 
-/// What became of a call that may be a read of a single key.
-pub(crate) enum BegunRead<'a> {
-    /// It waits for a fence.
-    Waiting(PendingRead<'a>),
-    /// It may be answered at once.
+/// The state of a call after a step.
+pub(crate) enum Progress<'a> {
+    Answered(Answer),
+    /// It waits for [`Service::end_write`].
+    Proposed(PendingWrite<'a>),
+    /// It waits for a fence, and then for [`Service::end_read`].
+    Unfenced(PendingRead<'a>),
+    /// It waits for [`Service::end_read`], which may take a while.
     Readable(PendingRead<'a>),
-    /// It is another call, or has something special.
-    Other(Option<Admitted<'a>>),
+    Running(CallFuture<'a>),
 }
 
-/// What reads wait for.
-pub(crate) type ReadStep<'a> = Pin<Box<dyn Future<Output = ReadProgress<'a>> + Send + 'a>>;
+/// A checked request that needs no future.
+enum Plan {
+    /// The operation to propose, and [`PendingWrite::retry`].
+    Write(Op, Option<Box<(Requester, Op)>>),
+    Read(Requester, RangeRequest, Level),
+}
 
-/// The end of a [`ReadStep`].
-pub(crate) enum ReadProgress<'a> {
-    /// The fence of these reads is done, or has failed.
-    Fenced(Vec<PendingRead<'a>>, Result<(), Status>),
-    /// A large value was read.
-    Answered(u32, Result<Payload, Status>),
+impl OpenCall {
+    /// Counts the call as handled.
+    pub(crate) fn end<'a>(self, answer: Result<Payload, Status>) -> Progress<'a> {
+        self.tally.end_with(&answer);
+        Progress::Answered((self.stream, answer))
+    }
+
+    /// Continues the call as a future.
+    fn run<'a>(self, rest: impl Future<Output = Result<Payload, Status>> + Send + 'a) -> Progress<'a> {
+        // Boxed first, because an async block would hold several copies of it.
+        let rest = Box::pin(rest);
+        Progress::Running(Box::pin(async move {
+            let answer = match self.deadline {
+                None => rest.await,
+                Some(at) => timeout_at(at, rest).await.unwrap_or_else(|_| Err(status::deadline_exceeded())),
+            };
+            self.tally.end_with(&answer);
+            (self.stream, answer)
+        }))
+    }
+
+    fn is_expired(&self) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= Instant::now())
+    }
 }
 
 impl<B: Backend> Service<B> {
-    /// Whether a call runs without a future, by [`Service::begin_put`] and [`Service::end_put`] instead of
-    /// [`Service::unary`]: a put without a deadline or session, which nearly all are.
-    pub(crate) fn is_short(&self, method: Method, metadata: &Metadata) -> bool {
-        method == Method::Put
-            && metadata.timeout.is_none()
-            && metadata.extensions.session.is_empty()
-            && !self.is_guarded()
-    }
-
-    /// Starts a put whose outcome arrives through the connection's completions.
-    ///
-    /// # Errors
-    /// The reason why it cannot start.
-    pub(crate) fn begin_put(
-        &self,
-        metadata: &Metadata,
-        body: Bytes,
-        place: ConnectionCall,
-    ) -> Result<(), Status> {
-        let tally = self.metrics.start_call(Method::Put, metadata);
-        self.metrics.received_bytes.fetch_add(body.len() as u64, Relaxed);
-        let checked = match () {
-            () if metadata.leader_required && self.backend.lacks_leader() => Err(status::no_leader()),
-            // Under overload most calls end here, so this check comes first and is cheap.
-            () if self.backend.is_overloaded() => Err(status::too_many_requests()),
-            () => self.check_put(body),
-        };
-        match checked {
-            Ok(put) => {
-                self.backend.submit(Op::Put(put), Waiter::Connection(PendingCall::new(place, tally)));
-                Ok(())
-            }
-            Err(status) => {
-                tally.end(status.code);
-                Err(status)
-            }
-        }
-    }
-
-    /// The response of a completed put.
-    pub(crate) fn end_put(&self, completed: CompletedCall) -> (u32, Result<Payload, Status>) {
-        let answer = match completed.outcome {
-            Ok(reply) => reply.result.map_err(Status::from).and_then(|reply| self.put_answer(&reply)),
-            Err(failure) => {
-                self.metrics.proposals_failed.fetch_add(1, Relaxed);
-                Err(failure.into())
-            }
-        };
-        completed.tally.end_with(&answer);
-        (completed.call, answer)
-    }
-
-    /// Begins a read of a single key.
-    pub(crate) fn begin_read<'a>(
+    /// Starts a call. `body` may be a part of a large buffer, so whatever keeps it for long copies it.
+    pub(crate) fn begin<'a>(
         &'a self,
-        call: u32,
-        metadata: &Metadata,
-        admitted: Option<Admitted<'a>>,
-        body: &Bytes,
-    ) -> BegunRead<'a> {
-        let is_plain = B::HAS_STORE
-            && !metadata.leader_required
-            && metadata.timeout.is_none()
-            && metadata.extensions.session.is_empty()
-            && metadata.extensions.staleness_max.is_none()
-            && !self.is_guarded();
-        if !is_plain {
-            return BegunRead::Other(admitted);
-        }
-        let Some(range) = request::range(body.clone()).ok().filter(|range| range.range_end.is_empty()) else {
-            return BegunRead::Other(admitted);
+        call: OpenCall,
+        method: Method,
+        metadata: Arc<Metadata>,
+        body: Bytes,
+        completions: &Arc<Completions>,
+    ) -> Progress<'a> {
+        let admitted = match self.admit(method) {
+            Ok(admitted) => admitted,
+            Err(status) => return call.end(Err(status)),
         };
-        let level = metadata.level(range.serializable);
-        let waits = level == Level::Linearizable;
-        if self.allow(read_of(range.revision), level).is_err() || waits && self.refuse_learner().is_err() {
-            return BegunRead::Other(admitted);
-        }
-        let tally = self.metrics.start_call(Method::Range, metadata);
         self.metrics.received_bytes.fetch_add(body.len() as u64, Relaxed);
-        let read = PendingRead { call, range, tally, admitted };
-        if waits { BegunRead::Waiting(read) } else { BegunRead::Readable(read) }
+        match self.plan(method, &metadata, &body) {
+            Err(status) => call.end(Err(status)),
+            Ok(Some(Plan::Write(op, retry))) => {
+                let place = ConnectionCall { completions: completions.clone(), call: call.stream };
+                let _pending = Pending::new(&self.metrics.proposals_pending);
+                self.backend.submit(op, Waiter::Connection(PendingCall::new(place, call.deadline)));
+                Progress::Proposed(PendingWrite { call, retry, _pending })
+            }
+            Ok(Some(Plan::Read(who, range, level))) => {
+                let read = PendingRead { call, who, range, admitted };
+                match level {
+                    Level::Linearizable => Progress::Unfenced(read),
+                    _ if read.range.range_end.is_empty() => self.end_read(read),
+                    _ => Progress::Readable(read),
+                }
+            }
+            Ok(None) => {
+                let body = Bytes::copy_from_slice(&body);
+                call.run(async move { self.carry_out(admitted, method, &metadata, body).await })
+            }
+        }
     }
 
-    /// Waits for one fence for all of these reads.
-    pub(crate) fn fence_reads<'a>(&'a self, reads: Vec<PendingRead<'a>>) -> ReadStep<'a> {
-        Box::pin(async move {
-            let fenced = self.fence().await;
-            ReadProgress::Fenced(reads, fenced)
+    /// Checks a request in the order of [`Service::carry_out`]; `None` if the call needs that future.
+    fn plan(&self, method: Method, metadata: &Metadata, body: &Bytes) -> Result<Option<Plan>, Status> {
+        let is_frequent = matches!(method, Method::Put | Method::Txn | Method::DeleteRange)
+            || method == Method::Range && B::HAS_STORE;
+        if !is_frequent || metadata.extensions.wants_token {
+            return Ok(None);
+        }
+        self.require_leader(metadata)?;
+        // An unknown token may belong to a login that this member has yet to apply.
+        let Ok(who) = self.identify_now(metadata) else { return Ok(None) };
+        self.refuse_overload(method)?;
+        if method == Method::Range {
+            let range = request::range(body.clone())?;
+            let level = metadata.level(range.serializable);
+            self.allow_read(read_of(range.revision), level)?;
+            return Ok(Some(Plan::Read(who, range, level)));
+        }
+        let body = if who.is_known() { Bytes::copy_from_slice(body) } else { body.clone() };
+        let op = match method {
+            Method::Put => self.check_put(body)?,
+            Method::DeleteRange => self.check_delete(body)?,
+            _ => match self.check_txn(body)? {
+                txn if txn.is_read_only() => return Ok(None),
+                txn => Op::Txn(txn),
+            },
+        };
+        Ok(match () {
+            () if needs_room(&op) => None,
+            () if !who.is_known() => Some(Plan::Write(op, None)),
+            // A refusal is final only after a fence.
+            () => self.signed(&who, &op).ok().map(|signed| Plan::Write(signed, Some(Box::new((who, op))))),
         })
     }
 
-    /// Answers a read after its fence; a large value is read step by step.
-    pub(crate) fn end_read<'a>(
-        &'a self,
-        read: PendingRead<'a>,
-        fenced: &Result<(), Status>,
-    ) -> Result<(u32, Result<Payload, Status>), ReadStep<'a>> {
-        let answer = match fenced {
-            Ok(()) => self.read_narrow(&Requester::default(), &read.range).transpose(),
-            Err(status) => Some(Err(status.clone())),
-        };
-        match answer {
-            Some(answer) => {
-                read.tally.end_with(&answer);
-                Ok((read.call, answer))
+    /// Answers a write with its outcome.
+    pub(crate) fn end_write<'a>(&'a self, write: PendingWrite<'a>, outcome: Outcome) -> Progress<'a> {
+        let PendingWrite { call, retry, .. } = write;
+        let result = match outcome {
+            Ok(reply) => reply.result,
+            // The node has dropped the expired command before the connection's timer fired.
+            Err(Failure::Stopped) if call.is_expired() => return call.end(Err(status::deadline_exceeded())),
+            Err(failure) => {
+                self.metrics.proposals_failed.fetch_add(1, Relaxed);
+                return call.end(Err(failure.into()));
             }
-            None => Err(Box::pin(async move {
-                let PendingRead { call, range, tally, admitted } = read;
-                drop(admitted);
-                let answer = self.read_broad(&Requester::default(), range).await;
-                tally.end_with(&answer);
-                ReadProgress::Answered(call, answer)
-            })),
+        };
+        match (result, retry) {
+            (Ok(reply), _) if is_unread(&reply) => call.run(self.write_answer(reply, 0)),
+            (Ok(reply), _) => call.end(self.write_answer_now(&reply)),
+            (Err(OpError::AuthRevisionOld), Some(retry)) => call.run(async move {
+                let (who, op) = *retry;
+                self.fence_if_any().await?;
+                self.write(&who, op).await
+            }),
+            (Err(error), _) => call.end(Err(error.into())),
         }
+    }
+
+    /// Answers a read, after its fence if it needs one.
+    pub(crate) fn end_read<'a>(&'a self, read: PendingRead<'a>) -> Progress<'a> {
+        let PendingRead { call, who, mut range, admitted } = read;
+        if let Some(answer) = self.read_narrow(&who, &range).transpose() {
+            return call.end(answer);
+        }
+        // Large reads have a limit of their own.
+        drop(admitted);
+        range.key = Bytes::copy_from_slice(&range.key);
+        range.range_end = Bytes::copy_from_slice(&range.range_end);
+        call.run(async move { self.read_broad(&who, range).await })
     }
 }

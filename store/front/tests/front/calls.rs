@@ -16,7 +16,7 @@ pub(crate) fn put(key: &str, value: &str) -> pb::PutRequest {
     pb::PutRequest { key: key.to_owned().into(), value: value.to_owned().into(), ..Default::default() }
 }
 
-fn range(key: &str, end: &str) -> pb::RangeRequest {
+pub(crate) fn range(key: &str, end: &str) -> pb::RangeRequest {
     pb::RangeRequest { key: key.to_owned().into(), range_end: end.to_owned().into(), ..Default::default() }
 }
 

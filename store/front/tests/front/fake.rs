@@ -39,8 +39,8 @@ pub(crate) struct Fake {
     pub(crate) stuck: AtomicBool,
     /// How many fences were requested.
     pub(crate) fences: AtomicUsize,
-    /// The waiters of blocked proposals.
-    never: Mutex<Vec<Waiter>>,
+    /// The blocked proposals.
+    pub(crate) blocked: Mutex<Vec<(Op, Waiter)>>,
 }
 
 const ME: NodeId = NodeId(7);
@@ -57,7 +57,7 @@ impl Fake {
             modest: AtomicBool::new(false),
             stuck: AtomicBool::new(false),
             fences: AtomicUsize::new(0),
-            never: Mutex::default(),
+            blocked: Mutex::default(),
         };
         fake.store.write().promote_lessor(fake.now(), Duration::ZERO);
         fake
@@ -137,7 +137,7 @@ impl Backend for Fake {
 
     fn submit(&self, op: Op, waiter: Waiter) {
         if self.stuck.load(Ordering::Relaxed) {
-            return self.never.lock().push(waiter);
+            return self.blocked.lock().push((op, waiter));
         }
         let reply = {
             let now = self.now();

@@ -5,8 +5,10 @@
 mod abuse;
 mod calls;
 mod client;
+mod deadlines;
 mod fake;
 mod gateway;
 mod levels;
 mod lines;
+mod users;
 mod watching;

@@ -1,0 +1,156 @@
+//! The unary calls in flight on one connection, including those whose stream was reset.
+//!
+//! Writes and reads wait here by their stream ([`short`](crate::service::short)). One that expires is removed, and its
+//! outcome or fence finds nothing later: a connection never reuses a stream's id.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use hashbrown::HashMap;
+use tokio::time::Instant;
+
+use super::deadlines::Deadlines;
+use super::request::Call;
+use crate::backend::Backend;
+use crate::call::completions::{CompletedCall, Completions};
+use crate::service::Service;
+use crate::service::short::{Answer, CallFuture, OpenCall, PendingRead, PendingWrite, Progress};
+use crate::status::{self, Status};
+
+/// A fence, and the streams of the reads that share it.
+type Fence<'a> = Pin<Box<dyn Future<Output = (Vec<u32>, Result<(), Status>)> + Send + 'a>>;
+
+/// The calls of a connection that have no answer yet.
+pub(super) struct Calls<'a, B> {
+    service: &'a Service<B>,
+    completions: Arc<Completions>,
+    writes: HashMap<u32, PendingWrite<'a>, FixedState>,
+    /// The outcomes of writes.
+    completed: VecDeque<CompletedCall>,
+    reads: HashMap<u32, PendingRead<'a>, FixedState>,
+    /// The reads that arrived since the last fence was requested.
+    unfenced: Vec<u32>,
+    fences: FuturesUnordered<Fence<'a>>,
+    /// The reads that wait only for their turn, with the result of their fence.
+    readable: VecDeque<(u32, Result<(), Status>)>,
+    /// The deadlines of `writes` and `reads`.
+    deadlines: Deadlines,
+    running: FuturesUnordered<CallFuture<'a>>,
+}
+
+impl<'a, B: Backend> Calls<'a, B> {
+    pub(super) fn new(service: &'a Service<B>, completions: Arc<Completions>) -> Calls<'a, B> {
+        Calls {
+            service,
+            completions,
+            writes: HashMap::default(),
+            completed: VecDeque::new(),
+            reads: HashMap::default(),
+            unfenced: Vec::new(),
+            fences: FuturesUnordered::new(),
+            readable: VecDeque::new(),
+            deadlines: Deadlines::default(),
+            running: FuturesUnordered::new(),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.writes.len() + self.reads.len() + self.running.len()
+    }
+
+    /// Starts a call that arrived at `now`; returns its answer if it has one at once.
+    pub(super) fn begin(&mut self, stream: u32, call: Call, body: Bytes, now: Instant) -> Option<Answer> {
+        let Call { method, metadata, timeout } = call;
+        let deadline = timeout.and_then(|timeout| now.checked_add(timeout));
+        let call = OpenCall { stream, deadline, tally: self.service.metrics().start_call(method, &metadata) };
+        self.keep(self.service.begin(call, method, metadata, body, &self.completions))
+    }
+
+    /// Keeps a call that waits, or returns its answer.
+    fn keep(&mut self, progress: Progress<'a>) -> Option<Answer> {
+        match progress {
+            Progress::Answered(answer) => return Some(answer),
+            Progress::Proposed(write) => {
+                self.deadlines.push(write.call.stream, write.call.deadline);
+                self.writes.insert(write.call.stream, write);
+            }
+            Progress::Unfenced(read) => {
+                self.unfenced.push(read.call.stream);
+                self.keep_read(read);
+            }
+            Progress::Readable(read) => {
+                self.readable.push_back((read.call.stream, Ok(())));
+                self.keep_read(read);
+            }
+            Progress::Running(future) => self.running.push(future),
+        }
+        None
+    }
+
+    fn keep_read(&mut self, read: PendingRead<'a>) {
+        self.deadlines.push(read.call.stream, read.call.deadline);
+        self.reads.insert(read.call.stream, read);
+    }
+
+    /// Prepares a series of [`Calls::next_answer`]: takes the outcomes of writes, and requests one fence for the reads
+    /// that have arrived.
+    pub(super) fn refresh(&mut self, context: &mut Context<'_>) {
+        self.completions.take_completed(&mut self.completed, context.waker());
+        if !self.unfenced.is_empty() {
+            let (service, streams) = (self.service, std::mem::take(&mut self.unfenced));
+            self.fences.push(Box::pin(async move { (streams, service.fence().await) }));
+        }
+        let (writes, reads) = (&self.writes, &self.reads);
+        let is_open = |stream| writes.contains_key(&stream) || reads.contains_key(&stream);
+        self.deadlines.prune(writes.len() + reads.len(), is_open);
+    }
+
+    /// The next answer. After `None`, the task is woken when there may be another.
+    pub(super) fn next_answer(&mut self, context: &mut Context<'_>) -> Option<Answer> {
+        loop {
+            let progress = if let Some(CompletedCall { call, outcome }) = self.completed.pop_front() {
+                self.writes.remove(&call).map(|write| self.service.end_write(write, outcome))
+            } else if let Some((stream, fenced)) = self.readable.pop_front() {
+                self.reads.remove(&stream).map(|read| match fenced {
+                    Ok(()) => self.service.end_read(read),
+                    Err(status) => read.call.end(Err(status)),
+                })
+            } else if let Poll::Ready(Some((streams, fenced))) = self.fences.poll_next_unpin(context) {
+                self.readable.extend(streams.into_iter().map(|stream| (stream, fenced.clone())));
+                None
+            } else if let Some(stream) = self.deadlines.next_expired(context) {
+                let call = self.writes.remove(&stream).map(|write| write.call);
+                let call = call.or_else(|| self.reads.remove(&stream).map(|read| read.call));
+                call.map(|call| call.end(Err(status::deadline_exceeded())))
+            } else {
+                let Poll::Ready(answer) = self.running.poll_next_unpin(context) else { return None };
+                return answer;
+            };
+            if let Some(answer) = progress.and_then(|progress| self.keep(progress)) {
+                return Some(answer);
+            }
+        }
+    }
+
+    /// Frees memory that an idle connection does not need.
+    pub(super) fn shrink(&mut self) {
+        self.completions.shrink();
+        self.writes.shrink_to_fit();
+        self.completed.shrink_to_fit();
+        self.reads.shrink_to_fit();
+        self.readable.shrink_to_fit();
+        self.deadlines.shrink();
+    }
+}
+
+/// Later outcomes are dropped.
+impl<B> Drop for Calls<'_, B> {
+    fn drop(&mut self) {
+        self.completions.close();
+    }
+}
