@@ -479,7 +479,7 @@ fn usage_by_prefix() {
     let history = report(&["app/", "--sort-by=history", "--top=1"]);
     assert_eq!(history["largest"][0]["prefix"], base64("app/hot"));
     assert_eq!((&history["largest"][1], &history["total"]["keys"]), (&Value::Null, &json!(2)));
-    assert_eq!(report(&["--separator=p", "-d1"])["largest"][0]["prefix"], base64("ap"));
+    assert_eq!(report(&["--separator=p", "--depth=1"])["largest"][0]["prefix"], base64("ap"));
     for wrong in ["--depth=0", "--depth=17", "--top=1001", "--separator=ab", "--recent=0"] {
         assert_eq!(shell.run(&["usage", wrong]).status.code(), Some(2), "{wrong}");
     }

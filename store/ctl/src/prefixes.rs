@@ -23,7 +23,7 @@ pub struct Prefixes {
     /// Count only the keys with this prefix
     prefix: Option<OsString>,
     /// Levels to show below the prefix
-    #[arg(short, long, value_name = "N", default_value_t = USAGE_DEPTH)]
+    #[arg(long, value_name = "N", default_value_t = USAGE_DEPTH)]
     #[arg(value_parser = value_parser!(u32).range(1..=i64::from(USAGE_DEPTH_MAX)))]
     depth: u32,
     /// Rows to show in each table
