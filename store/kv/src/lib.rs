@@ -10,7 +10,7 @@
 //! - [`once`]: exactly-once requests of clients that trust no single replica
 //! - [`store`]: the state machine, also without a total order; [`snapshot`]: the encoding of its state
 //! - [`history`]: export and import, version by version
-//! - [`range`], [`hash`]: reading a [`view::View`]; `txn`: writing
+//! - [`range`], [`hash`], [`usage`]: reading a [`view::View`]; `txn`: writing
 //! - [`auth`]: users, roles and authorisation
 //! - [`lease`] and [`lessor`]: the replicated part of leases, and their expiry on the leader
 //! - [`watch`]: the watch hub
@@ -57,6 +57,7 @@ pub mod store;
 mod txn;
 mod txn_wire;
 mod unread;
+pub mod usage;
 pub mod validate;
 mod version;
 pub mod view;
