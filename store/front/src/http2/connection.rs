@@ -18,7 +18,7 @@ use synod_http2::frame::{self, HEAD, Head, flag, kind, reason, setting};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::buffer::Buffer;
-use super::control::{Resets, check_dependency};
+use super::control::{Probe, Resets, check_dependency};
 use super::output::{Output, put_greeting};
 use super::receiving::Receiving;
 use super::request::{Asked, Call, FIELDS_MAX, Heads, Reader};
@@ -98,6 +98,7 @@ pub(super) struct Connection {
     pub(super) ready: VecDeque<ReadyStream>,
     pub(super) last_stream: u32,
     pub(super) resets: Resets,
+    pub(super) probe: Probe,
     /// A header block that CONTINUATION frames complete.
     block: Option<Block>,
     pub(super) receiving: Receiving,
@@ -161,6 +162,7 @@ impl Connection {
             ready: VecDeque::new(),
             last_stream: 0,
             resets: Resets::default(),
+            probe: Probe::default(),
             block: None,
             receiving: Receiving::new(CONNECTION_WINDOW),
             greeted: false,
@@ -248,6 +250,7 @@ impl Connection {
             frame::put_ping(self.output.control(), *b"alive???", 0);
         }
         self.output.shrink();
+        self.acknowledge_probe();
         self.rest.shrink_to_fit();
         self.settings = 0;
         if self.block.as_ref().is_some_and(|block| self.ticks - block.since >= BLOCK_TICKS_MAX) {

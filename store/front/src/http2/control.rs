@@ -10,6 +10,24 @@ use super::stream::Request;
 /// Streams that a connection remembers having reset; late frames of older streams are ignored without a check.
 const RESETS_MAX: usize = 128;
 
+/// The payload of the PING with which Go's gRPC client measures the bandwidth-delay product, to size its windows.
+pub(super) const PROBE: [u8; 8] = [2, 4, 16, 16, 9, 14, 7, 7];
+/// Bytes of DATA between two acknowledgements of that PING. Its windows have at least 64 KiB, and grow only when two
+/// thirds of them arrive within one probe.
+pub(super) const PROBE_BYTES: u64 = 32 * 1024;
+
+/// The client's bandwidth probe.
+///
+/// The client sends one after any DATA, unless the last one is unacknowledged. Prompt acknowledgements would cost a
+/// wake-up, a read and a write for each response and each watch event. So the acknowledgement leaves with later data,
+/// or at the next tick. Other PINGs, such as keepalives, are acknowledged at once.
+#[derive(Default)]
+pub(super) struct Probe {
+    is_waiting: bool,
+    /// The connection's bytes of DATA at the last acknowledgement.
+    acknowledged_at: u64,
+}
+
 /// The streams that this side has reset. The peer may have sent frames for them before it knew, and these are ignored.
 /// Any other closed stream was closed by the peer, so a further frame is an error. Calls that end normally never get
 /// here, which keeps the fast path free of bookkeeping.
@@ -65,10 +83,30 @@ impl Connection {
         }
         let payload: [u8; 8] =
             payload.try_into().map_err(|_| (reason::FRAME_SIZE_ERROR, "PING must have eight bytes"))?;
-        if !head.has(flag::ACK) {
-            frame::put_ping(self.output.control(), payload, flag::ACK);
+        if head.has(flag::ACK) {
+            return Ok(());
+        }
+        // Acknowledgements keep their order.
+        self.acknowledge_probe();
+        match payload {
+            PROBE => self.probe.is_waiting = true,
+            _ => frame::put_ping(self.output.control(), payload, flag::ACK),
         }
         Ok(())
+    }
+
+    /// Acknowledges a waiting probe once enough data has been sent for it to matter.
+    pub(super) fn acknowledge_probe_if_due(&mut self) {
+        if self.output.data_sent - self.probe.acknowledged_at >= PROBE_BYTES {
+            self.acknowledge_probe();
+        }
+    }
+
+    pub(super) fn acknowledge_probe(&mut self) {
+        if std::mem::take(&mut self.probe.is_waiting) {
+            self.probe.acknowledged_at = self.output.data_sent;
+            frame::put_ping(self.output.control(), PROBE, flag::ACK);
+        }
     }
 
     /// The client will open no further streams; open ones continue.

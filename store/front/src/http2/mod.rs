@@ -201,6 +201,7 @@ impl<B: Backend> Driver<'_, B> {
             self.connection.give_back_windows();
             self.carry_events(context);
             self.pump();
+            self.connection.acknowledge_probe_if_due();
             self.closing.note_write(self.connection.buffer().len());
             if self.connection.buffer().is_long() {
                 return Poll::Ready(Ok(Pause::LongWrite));

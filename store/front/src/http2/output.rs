@@ -36,6 +36,8 @@ pub(super) struct Output {
     pub(super) buffer: Buffer,
     /// The connection's send window.
     window: i64,
+    /// Bytes of all DATA frames so far.
+    pub(super) data_sent: u64,
     /// The largest frame that the peer accepts, with a limit of our own.
     frame_max: usize,
     /// The initial send window of a stream.
@@ -83,6 +85,7 @@ impl Output {
         Output {
             buffer: Buffer::default(),
             window: WINDOW,
+            data_sent: 0,
             frame_max: PAYLOAD_MAX,
             stream_window: WINDOW,
             table: Table::Empty,
@@ -298,6 +301,7 @@ impl Output {
         let flags = if is_last { flag::END_STREAM } else { 0 };
         put_head(&mut self.buffer.bytes, length, kind::DATA, flags, id);
         self.window -= length as i64;
+        self.data_sent += length as u64;
     }
 
     fn put_grpc_head(&mut self, id: u32) {

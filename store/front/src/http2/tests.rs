@@ -8,8 +8,10 @@ use synod_http2::frame::{self, flag, kind};
 use synod_http2::hpack;
 
 use super::connection::{Connection, Job};
+use super::control::{PROBE, PROBE_BYTES};
 use super::request::Heads;
 use crate::call::budget::MemoryBudget;
+use crate::call::payload::Payload;
 use crate::http::Scope;
 
 /// What a client sends after the preface for one put with each of these messages.
@@ -57,4 +59,40 @@ fn any_reads_give_the_same_calls() {
         }
         assert!(received == messages, "reads of {size}");
     }
+}
+
+/// Go's bandwidth probe is acknowledged after enough data, at the next tick, or before another PING, which never waits.
+#[test]
+fn a_bandwidth_probe_waits_for_data() {
+    let room = Arc::new(MemoryBudget::new(1 << 20));
+    let begun = puts(&[Bytes::new(), Bytes::new()]);
+    let mut connection =
+        Connection::new(100, 1 << 20, Scope::Clients, Heads::Alike, None, room.clone(), &room, &begun);
+    let pings = |payloads: &[[u8; 8]], flags| {
+        let mut out = BytesMut::new();
+        payloads.iter().for_each(|payload| frame::put_ping(&mut out, *payload, flags));
+        out
+    };
+    // What follows the responses in the next write.
+    let acknowledgements = |connection: &mut Connection| {
+        connection.pump();
+        connection.drain_output(true);
+        connection.acknowledge_probe_if_due();
+        connection.output.control().split()
+    };
+    let response = |bytes| {
+        let value = vec![0; bytes].into();
+        Ok(Payload::encode(&synod_api::etcdserverpb::PutRequest { value, ..Default::default() }))
+    };
+    connection.take(&pings(&[PROBE], 0));
+    connection.answer(1, response(100));
+    assert!(acknowledgements(&mut connection).is_empty());
+    connection.answer(3, response(PROBE_BYTES as usize));
+    assert_eq!(acknowledgements(&mut connection), pings(&[PROBE], flag::ACK));
+    connection.take(&pings(&[PROBE], 0));
+    assert!(acknowledgements(&mut connection).is_empty());
+    connection.tick().unwrap();
+    assert_eq!(connection.output.control().split(), pings(&[PROBE], flag::ACK));
+    connection.take(&pings(&[PROBE, [0; 8]], 0));
+    assert_eq!(connection.output.control().split(), pings(&[PROBE, [0; 8]], flag::ACK));
 }
