@@ -188,6 +188,59 @@ fn watchers_of_a_dead_member() {
     assert!(!output.status.success() && told["ended_early"].is_string(), "{told}");
 }
 
+/// A cluster that the benchmark has not started keeps its history, unless compaction is requested.
+#[test]
+fn compaction_of_a_running_cluster_is_opt_in() {
+    let cluster = Cluster::start(1, &[]);
+    let (endpoint, mut client) = (cluster.endpoints(), cluster.members[0].client());
+    for value in ["old", "new"] {
+        let put = serde_json::json!({ "key": common::base64("mine"), "value": common::base64(value) });
+        client.call("/v3/kv/put", &put).expect("written");
+    }
+    let old = serde_json::json!({ "key": common::base64("mine"), "revision": 2 });
+    let load = ["load", "--endpoints", &endpoint, "--rate=100", "--connections=1", "--warmup=0"];
+    let told = measured(&[&load[..], &["--seconds=0.2"]].concat());
+    assert!(told["compactions"] == 0 && told["deadline_seconds"] == 60.0, "{told}");
+    let kube = ["kube", "--endpoints", &endpoint, "--pods=20", "--nodes=20", "--seconds=0.5", "--period=0.1"];
+    let told = measured(&[&kube[..], &["--random"]].concat());
+    assert!(told["compactions"] == 0 && told["restart_us"].is_null(), "{told}");
+    assert!(client.call("/v3/kv/range", &old).is_ok());
+    let objects = serde_json::json!({ "key": common::base64("/"), "range_end": common::base64("0") });
+    assert!(client.call("/v3/kv/range", &objects).expect("read")["kvs"].is_null(), "its objects are deleted");
+    let told = measured(&[&load[..], &["--seconds=1", "--compact-every=0.05"]].concat());
+    assert!(told["compactions"].as_u64() > Some(0), "{told}");
+    assert!(client.call("/v3/kv/range", &old).is_err());
+}
+
+/// The Kubernetes load on three members of its own: every write is accounted for, and every watcher gets it.
+#[test]
+fn the_load_of_kubernetes() {
+    let folder = tempfile::tempdir().expect("a place for files");
+    let data = folder.path().to_str().expect("UTF-8");
+    let flags = "kube --members=3 --nodes=500 --pods=600 --pod-bytes=1000 --pod-rate=50 --scattered \
+                 --seconds=2 --period=0.5 --finish-list=60 --data-dir";
+    let told = measured(&flags.split_whitespace().chain([data]).collect::<Vec<_>>());
+    let count = |name: &str| told[name].as_u64().expect(name);
+    assert!(count("succeeded") + count("dropped") >= 200 && count("failed") == 0, "{told}");
+    assert_eq!((count("events"), count("events_lost")), (3 * count("succeeded"), 0), "{told}");
+    assert!(count("lists") > 0 && count("compactions") > 0, "{told}");
+    for figure in ["/latency_us/p99", "/list_us", "/anonymous_bytes/2", "/disk_bytes/2", "/restart_us"] {
+        assert!(told.pointer(figure).and_then(Value::as_f64) > Some(0.0), "{figure}: {told}");
+    }
+    assert_eq!(std::fs::read_dir(data).expect("the directory").count(), 0);
+}
+
+/// A member that cannot keep up does not prolong the run; the rate that was reached is reported.
+#[test]
+fn too_large_a_kubernetes() {
+    let cluster = Cluster::start(1, &[]);
+    let flags = "kube --nodes=0 --pods=1 --pod-bytes=100 --pod-rate=1000000 --seconds=0.3 --endpoints";
+    let endpoint = cluster.endpoints();
+    let told = measured(&flags.split(' ').chain([endpoint.as_str()]).collect::<Vec<_>>());
+    assert!(told["kept_up"] == false && told["dropped"].as_u64() > Some(100_000), "{told}");
+    assert!(told["rate"].as_f64() > Some(0.0) && told["seconds"].as_f64() < Some(12.0), "{told}");
+}
+
 /// Invalid flags are refused before any request, with the allowed values.
 #[test]
 fn invalid_flags() {
@@ -214,6 +267,12 @@ fn invalid_flags() {
         ("load range --limit=0", "expected 1 to 1000000"),
         ("load --pids=4294967295", "--pids: cannot read /proc/4294967295"),
         ("load --html=/nowhere/page.html", "cannot write /nowhere/page.html"),
+        ("load --deadline=0.00001", "expected 0.001 to 86400"),
+        ("load --compact-every=0.001", "at least 0.01"),
+        ("kube --members=1 --pods=0", "expected 1 to 100000000"),
+        ("kube --members=1 --pod-rate=nan", "not between 0.1 and 1,000,000"),
+        ("kube --members=1 --period=0", "at least 0.1"),
+        ("kube --etcd=etcd", "--members"),
         ("watch --watchers=0", "expected 1 to 1000000"),
         ("watch --connections=0", "expected 1 to 50000"),
         ("watch --rate=0", "not between 0.1 and 1,000,000"),

@@ -159,14 +159,28 @@ pub fn make_keys(contender: &Contender, names: &[String], directory: &Path) -> R
     Ok(())
 }
 
-/// Makes a certificate for the members' client ports; returns the flags for it. Members trust one another unseen.
-fn make_certificate(directory: &Path) -> Result<Vec<String>> {
+/// Makes a self-signed certificate; returns the members' flags and the clients' settings for it.
+fn make_certificate(directory: &Path, is_mutual: bool) -> Result<(Vec<String>, ClientFiles)> {
     let (certificate, key) = made::certificate(&directory.join("tls"), &["127.0.0.1".to_owned()], 1)?;
-    Ok(vec![
-        format!("--cert-file={}", certificate.display()),
-        format!("--key-file={}", key.display()),
-        "--peer-auto-tls".to_owned(),
-    ])
+    let identity = |side: &str| {
+        vec![
+            format!("--{side}cert-file={}", certificate.display()),
+            format!("--{side}key-file={}", key.display()),
+        ]
+    };
+    let mut flags = identity("");
+    let mut rules = Rules { speaks: &["h2"], ..Rules::default() };
+    if !is_mutual {
+        flags.push("--peer-auto-tls".to_owned());
+        return Ok((flags, ClientFiles { identity: None, trusts_everybody: true, rules }));
+    }
+    flags.extend(identity("peer-"));
+    for side in ["", "peer-"] {
+        flags.push(format!("--{side}trusted-ca-file={}", certificate.display()));
+        flags.push(format!("--{side}client-cert-auth"));
+    }
+    rules.authorities = Some(certificate.clone());
+    Ok((flags, ClientFiles { identity: Some((certificate, key)), trusts_everybody: false, rules }))
 }
 
 impl Cluster {
@@ -176,6 +190,16 @@ impl Cluster {
     /// # Errors
     /// If they cannot be started, or do not serve within two minutes.
     pub async fn start(contender: &Contender, count: usize, directory: &Path) -> Result<Cluster> {
+        Cluster::start_with(contender, count, directory, false).await
+    }
+
+    /// As [`Cluster::start`]. If TLS `is_mutual`, all sides present the certificate and verify it.
+    pub(crate) async fn start_with(
+        contender: &Contender,
+        count: usize,
+        directory: &Path,
+        is_mutual: bool,
+    ) -> Result<Cluster> {
         fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
         // Flushes the writes of an earlier cluster, so that they do not slow down this one.
         rustix::fs::sync();
@@ -190,7 +214,10 @@ impl Cluster {
         let scheme = if contender.has_tls { "https" } else { "http" };
         let list: Vec<String> =
             (0..count).map(|i| format!("m{i}={scheme}://127.0.0.1:{}", ports[2 * i + 1])).collect();
-        let tls_flags = if contender.has_tls { make_certificate(directory.path())? } else { Vec::new() };
+        let (tls_flags, client_files) = match contender.has_tls {
+            true => make_certificate(directory.path(), is_mutual)?,
+            false => Default::default(),
+        };
         let members = (0..count).map(|i| {
             let (client, peer) = (ports[2 * i], ports[2 * i + 1]);
             let mut command = vec![contender.program.to_string_lossy().into_owned()];
@@ -211,9 +238,7 @@ impl Cluster {
         let members: Vec<Member> = members.collect();
         if contender.has_tls {
             let addresses: Vec<SocketAddr> = members.iter().map(|member| member.client).collect();
-            let rules = Rules { speaks: &["h2"], ..Rules::default() };
-            let files = ClientFiles { trusts_everybody: true, rules, ..ClientFiles::default() };
-            tls::register(&addresses, "127.0.0.1", &Arc::new(files.open()?));
+            tls::register(&addresses, "127.0.0.1", &Arc::new(client_files.open()?));
         }
         if contender.needs_keys {
             let names: Vec<String> = (0..count).map(|i| format!("m{i}")).collect();
@@ -278,6 +303,23 @@ impl Cluster {
         self.directory.path()
     }
 
+    /// A member's data directory.
+    pub(crate) fn data_directory(&self, at: usize) -> PathBuf {
+        self.directory.path().join(format!("m{at}"))
+    }
+
+    /// Whether a member that was started has exited by itself.
+    pub(crate) fn has_exited(&mut self, at: usize) -> bool {
+        self.members[at].child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(Some(_))))
+    }
+
+    /// The last lines of a member's log.
+    pub(crate) fn log_tail(&self, at: usize) -> String {
+        let log = fs::read_to_string(self.directory.path().join(format!("m{at}.log"))).unwrap_or_default();
+        let lines: Vec<&str> = log.lines().collect();
+        lines[lines.len().saturating_sub(5)..].join("\n")
+    }
+
     /// The ids of the running processes.
     #[must_use]
     pub fn pids(&self) -> Vec<u32> {
@@ -322,11 +364,7 @@ impl Cluster {
         for (at, member) in self.members.iter().enumerate().filter(|(_, member)| member.child.is_some()) {
             while let Err(error) = call::<pb::PutResponse>(member.client, Method::Put, &put).await {
                 if Instant::now() > deadline {
-                    let log = fs::read_to_string(self.directory.path().join(format!("m{at}.log")));
-                    let log = log.unwrap_or_default();
-                    let tail: Vec<&str> = log.lines().rev().take(5).collect();
-                    let tail: Vec<&str> = tail.into_iter().rev().collect();
-                    bail!("member {at} is not ready ({error:#}); its log ends:\n{}", tail.join("\n"));
+                    bail!("member {at} is not ready ({error:#}); its log ends:\n{}", self.log_tail(at));
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }

@@ -28,6 +28,8 @@ pub struct Options {
     pub turns: usize,
     /// The duration of each measurement.
     pub measure: Duration,
+    /// The period of compactions during write loads.
+    pub compact_every: Option<Duration>,
     /// The directory for the clusters' data.
     pub directory: PathBuf,
     /// Only experiments whose names begin with one of these.
@@ -125,7 +127,7 @@ async fn take_turn(
     if options.warms_memory {
         memory::warm();
     }
-    let figures = experiment(cluster, row, options.measure, etcd_put).await?;
+    let figures = experiment(cluster, row, options.measure, options.compact_every, etcd_put).await?;
     match pauses {
         true => cluster.pause()?,
         false => settle(cluster).await?,

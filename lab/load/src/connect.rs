@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use prost::Message;
@@ -10,9 +9,12 @@ use synod_api::Method;
 use synod_client::Client;
 
 use crate::connection::Connection;
+use crate::wire::DEADLINE;
 
-/// How long [`call`] waits for an answer.
-const CALL_MAX: Duration = Duration::from_secs(60);
+/// The metadata that gives each call of a [`Client`] a deadline.
+pub(crate) fn with_deadline() -> Vec<(String, String)> {
+    vec![("grpc-timeout".to_owned(), format!("{}S", DEADLINE.as_secs()))]
+}
 
 impl Connection {
     /// Opens `count` connections to the endpoints in turn. Unreachable endpoints are skipped and recorded in `refused`.
@@ -51,8 +53,8 @@ pub(crate) async fn call<M: Message + Default>(
     method: Method,
     request: &impl Message,
 ) -> Result<M> {
-    let mut client = Client::connect(&[endpoint], Vec::new()).await?;
-    match tokio::time::timeout(CALL_MAX, client.call(method, request)).await {
+    let mut client = Client::connect(&[endpoint], with_deadline()).await?;
+    match tokio::time::timeout(DEADLINE, client.call(method, request)).await {
         Ok(answer) => Ok(answer?),
         Err(_) => Err(anyhow!("{endpoint} did not answer {} in a minute", method.name())),
     }

@@ -56,6 +56,23 @@ impl Connection {
         })
     }
 
+    /// Writes, and reads a bounded amount; the task is woken if there is more.
+    pub(crate) fn poll_turn(
+        &mut self,
+        context: &mut Context<'_>,
+        received: &mut impl FnMut(Received<'_>),
+    ) -> Result<()> {
+        let mut reads = 0;
+        while self.poll_read(context, received)? {
+            reads += 1;
+            if reads == 16 {
+                context.waker().wake_by_ref();
+                break;
+            }
+        }
+        self.poll_write(context)
+    }
+
     pub(crate) fn poll_write(&mut self, context: &mut Context<'_>) -> Result<()> {
         while !self.wire.out().is_empty() {
             match Pin::new(&mut self.socket).poll_write(context, self.wire.out())? {

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow, bail};
 use synod_api::Method;
 
+use crate::compact::Compactions;
 use crate::connection::Connection;
 pub use crate::fill::{fill, fill_with};
 use crate::history::{Book, History};
@@ -110,6 +111,8 @@ pub struct Outcome {
     pub lost: BTreeMap<String, u64>,
     /// Connections that were open at the end.
     pub connected: usize,
+    /// The compactions, including those of the warm-up.
+    pub compactions: Compactions,
 }
 
 /// Requests without a response at the end of a run.
@@ -185,8 +188,10 @@ pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outco
     }
     let mut last = begin;
     let mut ends = Ends { waiting: Waiting::default(), lost, connected: 0 };
+    let mut compactions = Compactions::default();
     tasks
         .run_until(async {
+            let mut compacting = std::pin::pin!(compactions.repeat(&plan.endpoints, plan.compact_every));
             let mut beat = tokio::time::interval(Duration::from_millis(100));
             let warm = tokio::time::sleep_until(begin.into());
             tokio::pin!(warm);
@@ -197,6 +202,7 @@ pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outco
                         is_warm = true;
                         watching(&shared);
                     }
+                    never = &mut compacting => match never {},
                     _ = beat.tick() => {
                         watching(&shared);
                         if shared.is_over(Instant::now()) {
@@ -228,7 +234,7 @@ pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outco
         None => shared.end,
     };
     let elapsed = last.max(until).saturating_duration_since(begin);
-    Ok(Outcome { meter, writes, timeline, elapsed, waiting, lost, connected })
+    Ok(Outcome { meter, writes, timeline, elapsed, waiting, lost, connected, compactions })
 }
 
 /// How the connections of a run have ended.
@@ -300,6 +306,7 @@ impl Run {
         })
         .await;
         while let Some(mut connection) = self.connection.take() {
+            connection.wire.set_deadline(self.plan.deadline);
             let outcome = poll_fn(|context| self.poll(&mut connection, context)).await;
             let Err(why) = outcome else {
                 self.history.iter_mut().for_each(History::give_up);

@@ -52,12 +52,14 @@ pub(crate) async fn experiment(
     cluster: &mut Cluster,
     row: &Row,
     measure: Duration,
+    compact_every: Option<Duration>,
     etcd_put: f64,
 ) -> Result<Vec<Figure>> {
     let figure = |name, unit, better, value| Figure { name, unit, better, value };
     match row.experiment {
         Experiment::Closed { kind, connections, streams, value_bytes } => {
-            let plan = plan(cluster, measure, kind, connections, streams, value_bytes).await?;
+            let mut plan = plan(cluster, measure, kind, connections, streams, value_bytes).await?;
+            plan.compact_every = compact_every.filter(|_| kind.writes_keys());
             let report = measured(cluster, &plan).await?;
             let cpu = report.cpu_per_request().unwrap_or_default();
             Ok(of_requests(report.rate(), cpu, &report.outcome.meter))
@@ -75,6 +77,7 @@ pub(crate) async fn experiment(
             let rate = if etcd_put > 0.0 { etcd_put / 2.0 } else { 5000.0 };
             let mut plan = plan(cluster, measure, Kind::Put, 20, 50, 256).await?;
             plan.pace = Pace::Open { rate };
+            plan.compact_every = compact_every;
             let quiet = measured(cluster, &plan).await?;
             let leader = plan.endpoints[0];
             let reading = tokio::task::LocalSet::new();
@@ -214,6 +217,13 @@ pub(crate) async fn measured(cluster: &Cluster, plan: &Plan) -> Result<Report> {
         failed * 100 <= report.outcome.meter.succeeded(),
         "{failed} requests failed: {:?}",
         report.outcome.meter.errors
+    );
+    // A server that has not compacted must not be compared with one that has.
+    let compactions = &report.outcome.compactions;
+    anyhow::ensure!(
+        compactions.count > 0 || compactions.errors.is_empty(),
+        "no compaction succeeded: {:?}",
+        compactions.errors
     );
     Ok(report)
 }

@@ -16,6 +16,8 @@
 //! | `connection` | a connection with its socket |
 //! | `connect` | opens connections |
 //! | `drive` | runs closed and open loops |
+//! | `compact` | compaction during a load |
+//! | `kube` | the load of a Kubernetes control plane |
 //! | `fill` | writes the keys for a run's reads in advance |
 //! | `watch` | watchers, and the latency of their events |
 //! | `pace` | a precise timer |
@@ -35,6 +37,7 @@
 pub mod cluster;
 #[cfg(feature = "command")]
 mod command;
+pub mod compact;
 pub mod compare;
 mod connect;
 mod connection;
@@ -46,6 +49,7 @@ mod fill;
 mod greedy;
 mod history;
 pub mod html;
+pub mod kube;
 pub mod measure;
 mod memory;
 mod pace;

@@ -5,6 +5,8 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::wire::DEADLINE;
+
 /// The kind of requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -43,6 +45,12 @@ impl Kind {
             Kind::Txn => "txn",
             Kind::Lease => "lease",
         }
+    }
+
+    /// Whether it creates revisions, which a compaction can discard.
+    #[must_use]
+    pub fn writes_keys(self) -> bool {
+        matches!(self, Kind::Put | Kind::Mixed { .. } | Kind::Txn)
     }
 
     /// Whether a history can be recorded: only for reads and writes of single keys.
@@ -126,6 +134,10 @@ pub struct Plan {
     pub backlog_max: usize,
     /// The file for the run's history, for `synod check`. Such a run uses keys of its own.
     pub history: Option<PathBuf>,
+    /// The deadline that each request carries.
+    pub deadline: Option<Duration>,
+    /// The period of compactions, which discard the history of all the store's keys.
+    pub compact_every: Option<Duration>,
 }
 
 impl Default for Plan {
@@ -146,6 +158,8 @@ impl Default for Plan {
             seed: 1,
             backlog_max: 100_000,
             history: None,
+            deadline: Some(DEADLINE),
+            compact_every: None,
         }
     }
 }
@@ -207,6 +221,14 @@ impl Plan {
             }
             Plan { choice: Choice::Zipf(s), .. } if !(0.01..=5.0).contains(s) => {
                 no(format!("an exponent of {s} is not between 0.01 and 5"))
+            }
+            Plan { deadline: Some(deadline), .. }
+                if !(0.001..=86_400.0).contains(&deadline.as_secs_f64()) =>
+            {
+                no(format!("a deadline of {deadline:?}: expected 0.001 to 86400 seconds"))
+            }
+            Plan { compact_every: Some(period), .. } if *period < Duration::from_millis(10) => {
+                no(format!("a compaction every {period:?}: expected at least 0.01 seconds"))
             }
             _ => Ok(()),
         }

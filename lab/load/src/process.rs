@@ -47,6 +47,23 @@ pub fn usage(pids: &[u32]) -> Result<Usage, String> {
     Ok(all)
 }
 
+/// The anonymous resident memory of a process, which the kernel cannot reclaim; 0 if it is unknown.
+#[must_use]
+pub fn anonymous_bytes(pid: u32) -> u64 {
+    field(pid, "status", "RssAnon:").unwrap_or(0) * 1024
+}
+
+/// The bytes that a process has caused to be written to storage; 0 if they are unknown.
+#[must_use]
+pub fn written_bytes(pid: u32) -> u64 {
+    field(pid, "io", "write_bytes:").unwrap_or(0)
+}
+
+fn field(pid: u32, file: &str, name: &str) -> Option<u64> {
+    let text = fs::read_to_string(format!("/proc/{pid}/{file}")).ok()?;
+    text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
+}
+
 /// Resets the peak of a process's resident memory.
 ///
 /// # Errors

@@ -29,7 +29,7 @@ pub struct Report {
 }
 
 /// Appends a line with the percentiles and the maximum; nothing without measurements.
-fn latencies(out: &mut String, name: &str, meter: &Meter) {
+pub(crate) fn latencies(out: &mut String, name: &str, meter: &Meter) {
     if meter.succeeded() > 0 {
         let told = PERCENTILES.map(|percent| format!("p{percent} {}", short(meter.percentile(percent))));
         let max = Duration::from_nanos(meter.latencies.max());
@@ -37,7 +37,7 @@ fn latencies(out: &mut String, name: &str, meter: &Meter) {
     }
 }
 
-fn percentiles(meter: &Meter) -> Value {
+pub(crate) fn percentiles(meter: &Meter) -> Value {
     let told = |percent: &f64| (format!("p{percent}"), json!(micros(meter.percentile(*percent))));
     Value::Object(PERCENTILES.iter().map(told).collect())
 }
@@ -153,6 +153,12 @@ impl Report {
                 meter.dropped
             );
         }
+        if let Some(period) = plan.compact_every {
+            let _ = writeln!(out, "  compactions: {}, every {}", outcome.compactions.count, short(period));
+        }
+        for (why, count) in &outcome.compactions.errors {
+            let _ = writeln!(out, "  failed: {count} compactions x {why}");
+        }
         failures(&mut out, "", meter, &outcome.lost);
         // Requests in flight at the end are mentioned only if they waited far longer than any completed one.
         let waiting = outcome.waiting;
@@ -193,6 +199,10 @@ impl Report {
             "value_bytes": plan.value_bytes,
             "value_bytes_min": plan.value_lengths().start(),
             "seed": plan.seed,
+            "deadline_seconds": plan.deadline.map(|deadline| deadline.as_secs_f64()),
+            "compact_every_seconds": plan.compact_every.map(|period| period.as_secs_f64()),
+            "compactions": outcome.compactions.count,
+            "compaction_errors": outcome.compactions.errors,
             "seconds": outcome.elapsed.as_secs_f64(),
             "succeeded": meter.succeeded(),
             "failed": meter.failed(),

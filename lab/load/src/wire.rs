@@ -1,9 +1,10 @@
 //! A gRPC client on one HTTP/2 connection, without a socket: bytes in, bytes out.
 //!
 //! Fields that all requests share are added to the server's HPACK table by the first request; the headers of later ones
-//! take six bytes. The receive windows have the maximum size, so that flow control never delays the server.
+//! take six bytes and the deadline. The receive windows have the maximum size, so that flow control never delays the server.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use foldhash::fast::FixedState;
@@ -12,6 +13,9 @@ use synod_http2::frame::{self, HEAD, Head, PAYLOAD_MAX, PREFACE, WINDOW, WINDOW_
 use synod_http2::hpack::{Decoder, TABLE_SIZE, place, put_indexed, put_literal, put_remembered};
 
 use crate::workload::Ask;
+
+/// The deadline of calls, unless another is set: the default timeout of Kubernetes' API server.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The highest stream id.
 const STREAM_LAST: u32 = (1 << 31) - 1;
@@ -68,6 +72,7 @@ pub(crate) struct Wire {
     owed: u32,
     /// The user's token.
     token: Option<String>,
+    deadline: Option<Duration>,
 }
 
 struct Slot {
@@ -110,14 +115,19 @@ impl Wire {
             streams_max: usize::MAX,
             waiting: VecDeque::new(),
             owed: 0,
-
             token: None,
+            deadline: Some(DEADLINE),
         }
     }
 
     /// Sets the token of all further requests.
     pub(crate) fn set_token(&mut self, token: String) {
         self.token = Some(token);
+    }
+
+    /// Sets the deadline of all further calls, except streams: it would end them.
+    pub(crate) fn set_deadline(&mut self, deadline: Option<Duration>) {
+        self.deadline = deadline;
     }
 
     /// The number of calls in flight.
@@ -162,6 +172,9 @@ impl Wire {
             // The table remembers it: it is the same for all requests.
             self.put_field("token", &token);
             self.token = Some(token);
+        }
+        if let Some(deadline) = self.deadline.filter(|_| wants != Wants::Messages) {
+            put_literal(&mut self.out, b"grpc-timeout", &timeout(deadline, id));
         }
         let length = (self.out.len() - start - HEAD) as u32;
         self.out[start..start + 3].copy_from_slice(&length.to_be_bytes()[1..]);
@@ -453,6 +466,22 @@ impl Wire {
     }
 }
 
+/// The value of `grpc-timeout`. Real clients send the time that is left, so it differs from call to call, and a server
+/// cannot recognize the header block of an earlier one.
+fn timeout(deadline: Duration, stream: u32) -> [u8; 9] {
+    let (amount, unit) = match deadline.as_secs() {
+        0..100 => (deadline.as_micros() as u32, b'u'),
+        _ => (deadline.as_millis().min(99_999_999) as u32, b'm'),
+    };
+    let mut rest = amount - stream / 2 % (amount / 1000 + 1);
+    let mut text = [unit; 9];
+    for digit in text[..8].iter_mut().rev() {
+        *digit = b'0' + (rest % 10) as u8;
+        rest /= 10;
+    }
+    text
+}
+
 /// Removes written bytes from the front of a buffer.
 pub(crate) fn written(out: &mut BytesMut, bytes: usize) {
     out.advance(bytes);
@@ -486,10 +515,14 @@ mod tests {
             assert_eq!(value(":path"), method.path(), "round {round}");
             assert_eq!(value(":authority"), "localhost:1");
             assert_eq!((value(":method"), value("te")), ("POST".to_owned(), "trailers".to_owned()));
-            assert_eq!(fields.len(), 6);
-            assert!(!(round == 2 || round == 4) || block.len() == 6, "{} bytes", block.len());
+            assert_eq!(value("grpc-timeout"), format!("{}u", 60_000_000 - round));
+            assert_eq!(fields.len(), 7);
+            assert!(!(round == 2 || round == 4) || block.len() == 6 + 24, "{} bytes", block.len());
             wire.out.clear();
         }
+        wire.begin(&Ask { method: Method::Watch, framed: Bytes::new() }, 0, Wants::Messages);
+        assert!(!wire.out.windows(12).any(|name| name == b"grpc-timeout"));
+        assert_eq!(&timeout(Duration::from_secs(100), 1), b"00100000m");
     }
 
     /// A connection without free stream ids reports that instead of reusing one.

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::flags::seconds_or_off;
 use crate::cluster::Contender;
 use crate::compare::{Options as Plan, compare, names};
 
@@ -35,6 +36,9 @@ pub(super) struct Options {
     /// Duration of each measurement, in seconds
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
+    /// Seconds between compactions during write loads, for all servers; 0 for none [default: a quarter of --seconds]
+    #[arg(long, value_name = "SECONDS")]
+    compact_every: Option<f64>,
     /// Directory for the clusters' data; use a real disk, or syncs cost nothing
     #[arg(long, default_value = "target/bench")]
     data_dir: PathBuf,
@@ -75,6 +79,11 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
     {
         bail!("--rounds must be at least 1, --turns 1 to 1000, and --seconds 0.1 to 3600");
     }
+    let period = options.compact_every.unwrap_or(options.seconds / 4.0);
+    let compact_every = seconds_or_off("compact-every", period)?;
+    if compact_every.is_some() && period < 0.01 {
+        bail!("--compact-every={period}: expected 0, or at least 0.01 seconds");
+    }
     let mut ours = Contender::synod()?;
     ours.flags.clone_from(&options.synod_flag);
     let mut contenders = vec![ours];
@@ -89,6 +98,7 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
         rounds: options.rounds,
         turns: options.turns,
         measure: Duration::from_secs_f64(options.seconds),
+        compact_every,
         directory: options.data_dir.clone(),
         only: options.only.clone(),
         warms_memory: options.warm_memory,
@@ -111,6 +121,7 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
         json["rounds"] = options.rounds.into();
         json["turns"] = options.turns.into();
         json["seconds"] = options.seconds.into();
+        json["compact_every_seconds"] = compact_every.map(|_| period).into();
         write(file, format!("{json:#}\n"))?;
     }
     if let Some(file) = &options.markdown {

@@ -67,6 +67,11 @@ pub(super) fn addresses(target: &Target) -> Result<Vec<SocketAddr>> {
     target.endpoints.iter().map(|word| address(word, &target.security)).collect()
 }
 
+/// As [`seconds`], where 0 turns something off.
+pub(super) fn seconds_or_off(flag: &str, value: f64) -> Result<Option<Duration>> {
+    Ok(Some(seconds(flag, value)?).filter(|duration| !duration.is_zero()))
+}
+
 pub(super) fn seconds(flag: &str, value: f64) -> Result<Duration> {
     if !(0.0..=86_400.0 * 7.0).contains(&value) {
         bail!("--{flag}={value}: expected 0 to 604800 seconds");

@@ -11,8 +11,9 @@ use synod_api::etcdserverpb as pb;
 use synod_client::Client;
 use synod_ctl::target::Target;
 
-use super::flags::{Common, addresses, seconds};
+use super::flags::{Common, addresses, seconds, seconds_or_off};
 use super::monitor::Monitor;
+use crate::connect::with_deadline;
 use crate::drive;
 use crate::plan::{Choice, End, Kind, Pace, Plan};
 use crate::report::Report;
@@ -67,6 +68,13 @@ pub(super) struct Options {
     /// Maximum number of keys per response, for range
     #[arg(long, default_value_t = 100)]
     limit: u64,
+    /// The deadline that each request carries, as those of real clients do; 0 for none
+    #[arg(long, default_value_t = 60.0, value_name = "SECONDS")]
+    deadline: f64,
+    /// Compact this often, as production clusters do. Permanently discards the history of all keys in the cluster, so it
+    /// is off by default
+    #[arg(long, default_value_t = 0.0, value_name = "SECONDS")]
+    compact_every: f64,
     /// Write all keys first
     #[arg(long)]
     fill: bool,
@@ -130,6 +138,8 @@ pub(super) async fn run(cluster: &Target, load: &Options) -> Result<ExitCode> {
         choice: choice(&load.choice)?,
         seed: load.seed,
         history: load.history.clone(),
+        deadline: seconds_or_off("deadline", load.deadline)?,
+        compact_every: seconds_or_off("compact-every", load.compact_every)?,
         ..Plan::default()
     };
     plan.check().map_err(|why| anyhow!(why))?;
@@ -162,7 +172,7 @@ pub(super) async fn run(cluster: &Target, load: &Options) -> Result<ExitCode> {
 
 /// Writes the keys for the reads, or warns how many are missing: reading a missing key is cheaper.
 async fn prepare(plan: &Plan, fill: bool, patience: Duration) -> Result<()> {
-    let mut client = Client::connect(&plan.endpoints, Vec::new()).await?;
+    let mut client = Client::connect(&plan.endpoints, with_deadline()).await?;
     if fill {
         return drive::fill_with(client.endpoint(), plan.keys, plan.key_bytes, plan.value_lengths()).await;
     }

@@ -3,6 +3,7 @@
 mod compare;
 mod family;
 mod flags;
+mod kube;
 mod load;
 mod monitor;
 mod stores;
@@ -28,6 +29,9 @@ enum What {
     /// Many watchers: events per second, and their latency
     #[command(allow_negative_numbers = true)]
     Watch(watch::Options),
+    /// The load of Kubernetes: guarded updates of pods and leases, watchers, lists and compaction
+    #[command(allow_negative_numbers = true)]
+    Kube(kube::Options),
     /// Compare with etcd: local clusters of both in turn, with ratios
     Compare(compare::Options),
     /// Compare Synod's protocols: throughput, latency, messages, CPU, recovery, by cluster size
@@ -50,6 +54,7 @@ pub fn run(cluster: &Target, options: &Options) -> ExitCode {
         match &options.what {
             What::Load(load) => load::run(cluster, load).await,
             What::Watch(watch) => watch::run(cluster, watch).await,
+            What::Kube(options) => kube::run(cluster, options).await,
             What::Compare(options) => compare::run(options).await,
             What::Family(options) => family::run(options).await,
             What::Stores(options) => stores::run(options).await,

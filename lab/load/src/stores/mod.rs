@@ -20,6 +20,7 @@ use synod_client::Client;
 use synod_core::Rng;
 
 use crate::cluster::{Cluster, Contender};
+use crate::connect::with_deadline;
 use crate::measure::Meter;
 use crate::process::usage;
 use servers::Servers;
@@ -113,7 +114,7 @@ impl Store {
 
     async fn connect(&self, endpoint: SocketAddr) -> Result<Session> {
         Ok(match self {
-            Store::Etcd(_) => Session::Etcd(Client::connect(&[endpoint], Vec::new()).await?),
+            Store::Etcd(_) => Session::Etcd(Client::connect(&[endpoint], with_deadline()).await?),
             Store::Redis(_) => Session::Redis(redis::Session::connect(endpoint).await?),
             Store::Nats(_) => Session::Nats(nats::Session::connect(endpoint).await?),
             Store::ZooKeeper(_) => Session::ZooKeeper(zookeeper::Session::connect(endpoint).await?),

@@ -1,0 +1,289 @@
+//! The load of a Kubernetes control plane: guarded updates of pods and node leases at fixed rates, watchers of
+//! everything, and a compaction and a list of all pods every period.
+//!
+//! All clients share one task, in which each reads a bounded amount at a turn, so that none delays the others for long.
+
+mod costs;
+mod lister;
+mod objects;
+mod report;
+mod watcher;
+mod writer;
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use synod_api::Method;
+use synod_api::etcdserverpb as pb;
+use tokio::task::unconstrained;
+
+use self::costs::Costs;
+use self::lister::Lister;
+use self::objects::Objects;
+pub use self::report::Report;
+use self::watcher::{Events, Watcher};
+use self::writer::{Resource, Writer, Writes};
+use crate::cluster::Cluster;
+use crate::compact::revision;
+use crate::connect::call;
+use crate::experiments::settle;
+use crate::process::usage;
+use crate::units::short;
+
+/// The length of a node's lease object.
+const LEASE_BYTES: usize = 500;
+/// A node renews its lease this often, in seconds.
+const LEASE_PERIOD: f64 = 10.0;
+/// How long responses are awaited after the end, and then events.
+const GRACE: Duration = Duration::from_secs(10);
+/// The interval of memory samples and of the check for the end.
+const SAMPLE_EVERY: Duration = Duration::from_millis(100);
+/// The interval of progress messages.
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+
+/// The parameters of a run.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// Updates, watchers and lists are spread over these; the objects are created at the first.
+    pub endpoints: Vec<SocketAddr>,
+    /// All keys begin with this; it ends with a slash.
+    pub prefix: String,
+    /// The number of nodes, each with a lease object.
+    pub nodes: u64,
+    /// The number of pods.
+    pub pods: u64,
+    /// The length of a pod.
+    pub pod_bytes: usize,
+    /// Updates of pods per second.
+    pub pod_rate: f64,
+    /// Watchers of all objects.
+    pub watchers: usize,
+    /// The duration of the updates.
+    pub duration: Duration,
+    /// How much longer they continue while a list is in progress.
+    pub overtime: Duration,
+    /// The interval of lists and compactions.
+    pub period: Duration,
+    /// Whether the store's history is compacted, including that of other keys.
+    pub compacts: bool,
+    /// Whether values are incompressible.
+    pub is_random: bool,
+    /// Whether consecutive updates go to unrelated pods, instead of one group after the other.
+    pub is_scattered: bool,
+}
+
+impl Plan {
+    /// Validates the plan.
+    ///
+    /// # Errors
+    /// One sentence about the first invalid parameter.
+    pub fn check(&self) -> Result<()> {
+        let Plan { nodes, pods, pod_bytes, pod_rate, watchers, .. } = *self;
+        ensure!(nodes <= 10_000_000, "{nodes} nodes: expected 0 to 10000000");
+        ensure!((1..=100_000_000).contains(&pods), "{pods} pods: expected 1 to 100000000");
+        ensure!((100..=1_000_000).contains(&pod_bytes), "pods of {pod_bytes} bytes: expected 100 to 1000000");
+        ensure!(
+            (0.1..=1e6).contains(&pod_rate),
+            "a rate of {pod_rate} per second is not between 0.1 and 1,000,000"
+        );
+        ensure!(watchers <= 100, "{watchers} watchers: expected 0 to 100");
+        ensure!(!self.duration.is_zero(), "the duration must be greater than 0");
+        ensure!(self.period >= Duration::from_millis(100), "the period must be at least 0.1 seconds");
+        Ok(())
+    }
+
+    fn pods_prefix(&self) -> String {
+        format!("{}pods/", self.prefix)
+    }
+
+    fn lease_rate(&self) -> f64 {
+        self.nodes as f64 / LEASE_PERIOD
+    }
+
+    /// Deletes the objects.
+    ///
+    /// # Errors
+    /// The server's message.
+    pub async fn delete_objects(&self) -> Result<()> {
+        let (key, range_end) = (self.prefix.clone().into(), prefix_end(&self.prefix));
+        let request = pb::DeleteRangeRequest { key, range_end, prev_kv: false };
+        call::<()>(self.endpoints[0], Method::DeleteRange, &request).await
+    }
+}
+
+/// The end of the range of keys under a prefix that ends with a slash.
+fn prefix_end(prefix: &str) -> Bytes {
+    format!("{}0", &prefix[..prefix.len() - 1]).into()
+}
+
+/// What the writer and the lister share.
+struct Clock {
+    begin: Instant,
+    /// No update is due after this. A list may postpone it.
+    end: Cell<Instant>,
+    /// When the latest list ended; in the future while it is in progress.
+    list_end: Cell<Option<Instant>>,
+    /// The pods that the list in progress has read.
+    listed: Cell<Option<u64>>,
+}
+
+/// Creates the objects and runs the load. With a `cluster`, its costs are measured too. `say` gets progress messages.
+///
+/// # Errors
+/// If the plan is invalid, or the objects or watches cannot be created. Later failures are part of the report.
+pub async fn run(plan: &Plan, cluster: Option<&mut Cluster>, say: impl Fn(&str)) -> Result<Report> {
+    plan.check()?;
+    ensure!(!plan.endpoints.is_empty(), "no endpoint is given");
+    let pids = cluster.as_ref().map(|cluster| cluster.pids()).unwrap_or_default();
+    let mut costs = Costs::default();
+    let started = Instant::now();
+    let resources = create(plan, &pids, &mut costs.anonymous_creating, &say).await?;
+    let creating = started.elapsed();
+    say(&format!("created {} pods and {} leases in {}", plan.pods, plan.nodes, short(creating)));
+    if let Some(cluster) = &cluster {
+        settle(cluster).await?;
+    }
+    let first = revision(plan.endpoints[0], &plan.prefix).await?;
+    let mut watchers = Vec::new();
+    for endpoint in plan.endpoints.iter().cycle().take(plan.watchers) {
+        watchers.push(Watcher::open(*endpoint, &plan.prefix, first).await?);
+    }
+    let writer = Writer::new(resources, &plan.endpoints, first).await?;
+    let before = cluster.as_deref().map(costs::counters).transpose()?;
+    let own_cpu = || usage(&[std::process::id()]).ok().map(|used| used.cpu);
+    let own_before = own_cpu();
+    let sample = || costs::sample(&pids, &mut costs.anonymous);
+    let mut load = unconstrained(load(plan, writer, watchers, sample, &say)).await;
+    let generator_cpu = own_cpu().zip(own_before).map(|(after, before)| after - before);
+    let (Some(cluster), Some(before)) = (cluster, before) else {
+        return Ok(Report { plan: plan.clone(), creating, load, generator_cpu, costs: None });
+    };
+    let after = costs::counters(cluster)?;
+    (costs.cpu, costs.written) = (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));
+    costs.disk = (0..pids.len()).map(|at| costs::disk_bytes(&cluster.data_directory(at))).collect();
+    if let Some(at) = (0..pids.len()).find(|at| cluster.has_exited(*at)) {
+        load.failure = Some(format!("member {at} has exited; its log ends:\n{}", cluster.log_tail(at)));
+    } else {
+        say("restarting a member");
+        match costs::restart(cluster).await {
+            Ok(restart) => costs.restart = Some(restart),
+            Err(error) => load.failure = load.failure.or(Some(format!("{error:#}"))),
+        }
+    }
+    Ok(Report { plan: plan.clone(), creating, load, generator_cpu, costs: Some(costs) })
+}
+
+async fn create(
+    plan: &Plan,
+    pids: &[u32],
+    peaks: &mut Vec<u64>,
+    say: &impl Fn(&str),
+) -> Result<[Resource; 2]> {
+    let resource = |prefix, count, bytes, rate, is_scattered| {
+        Resource::new(Objects::new(prefix, bytes, plan.is_random), count, rate, is_scattered)
+    };
+    let mut pods = resource(plan.pods_prefix(), plan.pods, plan.pod_bytes, plan.pod_rate, plan.is_scattered);
+    let mut leases =
+        resource(format!("{}leases/", plan.prefix), plan.nodes, LEASE_BYTES, plan.lease_rate(), false);
+    let (mut sampled, mut reported) = (Instant::now(), Instant::now());
+    for (resource, name, count, bytes) in
+        [(&mut pods, "pods", plan.pods, plan.pod_bytes), (&mut leases, "leases", plan.nodes, LEASE_BYTES)]
+    {
+        let progress = |done| {
+            if sampled.elapsed() >= SAMPLE_EVERY {
+                sampled = Instant::now();
+                costs::sample(pids, peaks);
+            }
+            if reported.elapsed() >= PROGRESS_EVERY {
+                reported = Instant::now();
+                say(&format!("created {done} of {count} {name}"));
+            }
+        };
+        let creating = resource.create(plan.endpoints[0], bytes, progress);
+        creating.await.with_context(|| format!("cannot create the {name}"))?;
+    }
+    costs::sample(pids, peaks);
+    Ok([pods, leases])
+}
+
+/// What the clients have measured.
+struct Load {
+    writes: Writes,
+    events: Events,
+    lister: Lister,
+    /// The pods that a list had read when the run ended.
+    unfinished_list: Option<u64>,
+    /// Why the run ended early, or the restart failed.
+    failure: Option<String>,
+}
+
+async fn load(
+    plan: &Plan,
+    writer: Writer,
+    mut watchers: Vec<Watcher>,
+    mut sample: impl FnMut(),
+    say: &impl Fn(&str),
+) -> Load {
+    let begin = Instant::now();
+    let clock = Clock {
+        begin,
+        end: Cell::new(begin + plan.duration),
+        list_end: Cell::new(None),
+        listed: Cell::new(None),
+    };
+    let (writer, mut lister) = (RefCell::new(writer), Lister::default());
+    let mut samples = tokio::time::interval(SAMPLE_EVERY);
+    samples.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let writing = poll_fn(|context| {
+        while samples.poll_tick(context).is_ready() {
+            sample();
+        }
+        let is_over = writer.borrow_mut().poll(&clock, context)?;
+        watchers.iter_mut().for_each(|watcher| watcher.poll(context));
+        if is_over { Poll::Ready(anyhow::Ok(())) } else { Poll::Pending }
+    });
+    let outcome = tokio::select! {
+        outcome = writing => outcome,
+        never = lister.run(plan, &clock) => match never {},
+        never = show_progress(&writer, &clock, say) => match never {},
+    };
+    let writes = writer.into_inner().finish(begin, clock.end.get().min(Instant::now()));
+    let draining = poll_fn(|context| {
+        watchers.iter_mut().for_each(|watcher| watcher.poll(context));
+        let is_done = watchers.iter().all(|watcher| watcher.is_done(&writes.acknowledged));
+        if is_done { Poll::Ready(()) } else { Poll::Pending }
+    });
+    // Events that are still missing then are counted.
+    let _ = tokio::time::timeout(GRACE, draining).await;
+    sample();
+    let mut events = Events::default();
+    watchers.into_iter().for_each(|watcher| watcher.add_to(&mut events, &writes.acknowledged));
+    let failure = outcome.err().map(|error| format!("{error:#}"));
+    Load { writes, events, lister, unfinished_list: clock.listed.get(), failure }
+}
+
+async fn show_progress(
+    writer: &RefCell<Writer>,
+    clock: &Clock,
+    say: &impl Fn(&str),
+) -> std::convert::Infallible {
+    let mut before = 0;
+    loop {
+        tokio::time::sleep(PROGRESS_EVERY).await;
+        let meter = &writer.borrow().writes.all;
+        let rate = (meter.succeeded() - before) / PROGRESS_EVERY.as_secs();
+        before = meter.succeeded();
+        let list =
+            clock.listed.get().map(|pods| format!("; listing, {pods} pods so far")).unwrap_or_default();
+        let (seconds, p99) = (clock.begin.elapsed().as_secs(), short(meter.percentile(99.0)));
+        say(&format!(
+            "{seconds} s: {rate} writes/s; p99 since the start {p99}, {} failed{list}",
+            meter.failed()
+        ));
+    }
+}
