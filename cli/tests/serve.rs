@@ -1,6 +1,8 @@
 //! `synod serve` as operators use it: start, requests, stop, restart, and invalid starts.
 
 mod common;
+#[path = "serve/long_values.rs"]
+mod long_values;
 
 use std::fs;
 use std::process::Command;
@@ -142,37 +144,7 @@ fn a_member_that_was_away_gets_a_snapshot() {
     cluster.members[2].kill();
     cluster.revive(2);
     assert_eq!(cluster.members[2].client().read("before").expect("read"), Some(common::base64("x")));
-}
-
-/// Overwritten values are not copied into a snapshot; their compaction brings one, which replaces the log.
-#[cfg(feature = "lab")]
-#[test]
-fn a_snapshot_follows_the_compaction() {
-    let mut cluster = Cluster::start(1, &[]);
-    let load = "bench load put --keys=10 --value-bytes=1000 --requests=100000 --warmup=0 --seconds=60";
-    let (status, said) =
-        ended(Command::new(SYNOD).args(load.split(' ')).args(["--endpoints", &cluster.endpoints()]));
-    assert!(status.success(), "{said}");
-    cluster.members[0].kill();
-    cluster.revive(0);
-    let member = &cluster.members[0];
-    let revision = member.client().put("last", "x").expect("put");
-    assert!(revision > 100_000, "{revision}");
-    let dirs = ["member", "member/wal"].map(|dir| member.data.join(dir));
-    let files = || dirs.iter().flat_map(|dir| fs::read_dir(dir).expect("a directory")).flatten();
-    assert!(
-        !files().any(|file| file.file_name().to_string_lossy().starts_with("snapshot-")),
-        "{}",
-        member.log()
-    );
-    member
-        .client()
-        .call("/v3/kv/compaction", &serde_json::json!({ "revision": revision }))
-        .expect("compaction");
-    // The rest is the room that is reserved for the log.
-    until("the folder shrinks", || {
-        files().flat_map(|file| file.metadata()).map(|it| it.len()).sum::<u64>() < 70 << 20
-    });
+    assert!(cluster.members[2].client().read("large-0").expect("read") == Some(common::base64(value)));
 }
 
 /// A folder in use, one of another protocol, and a missing log are refused by name.

@@ -4,6 +4,7 @@
 //! A failure names its seed: `SEED=n cargo test -p synod-kv --test against_model` runs that one alone.
 
 mod model;
+mod on_disk;
 mod watching;
 
 use bytes::{Bytes, BytesMut};
@@ -16,6 +17,7 @@ use synod_kv::op::{
 use synod_kv::range::RangeCursor;
 use synod_kv::record::KeyValue;
 use synod_kv::{OpError, Store};
+use synod_wal::MemoryDisk;
 use watching::Watching;
 
 const KEYS: [&[u8]; 9] = [b"\0", b"a", b"ab", b"abc", b"b", b"b\xff", b"c/1", b"c/2", b"\xff"];
@@ -236,7 +238,14 @@ fn snapshot_of(store: &Store) -> Bytes {
 fn run(seed: u64, steps: u64, value_max: u64) {
     let mut draw = Draw { rng: Rng::new(seed), value_max };
     let mut model = Model::new();
-    let (mut store, mut twin) = (Store::new(), Store::new());
+    // With every other seed, one replica keeps its values in files and leaves its replies unread.
+    let is_on_disk = seed % 4 >= 2;
+    let mut store =
+        if is_on_disk { on_disk::store_on(&MemoryDisk::new(), 1 + seed as usize % 3) } else { Store::new() };
+    let mut twin = Store::new();
+    if is_on_disk {
+        store.put_off_reads();
+    }
     // With two seeds of three, nearly every deletion is deferred, and its tombstones are written slowly.
     let (keys_at_once, scrub_one_in) = [(usize::MAX, 2), (0, 8), (1, 3)][seed as usize % 3];
     store.limit_keys_at_once(keys_at_once);
@@ -248,7 +257,8 @@ fn run(seed: u64, steps: u64, value_max: u64) {
         let op = draw.op(&model);
         at = at.next();
         let command = Command { id: CommandId { origin: NodeId(1), number: step }, payload: op.payload() };
-        let reply = store.apply(at, &command, Audience::Client);
+        let mut reply = store.apply(at, &command, Audience::Client);
+        reply.result.iter_mut().for_each(|reply| reply.read().unwrap());
         twin.apply(at, &command, Audience::None);
         if op.validate(TXN_OPS_MAX).is_ok() && !matches!(op, Op::LeaseCheckpoint { .. }) {
             let expected = model.apply(&op);
@@ -260,6 +270,7 @@ fn run(seed: u64, steps: u64, value_max: u64) {
         assert_eq!((store.revision(), store.compacted()), (model.revision, model.compacted));
         // One replica frees compacted versions eagerly, the other now and then: no reply may show it.
         while draw.one_in(scrub_one_in) && store.scrub(1 + draw.below(3) as usize) {}
+        on_disk::tend(&mut store);
         if draw.one_in(50) {
             while twin.scrub(100) {}
         }
@@ -282,9 +293,11 @@ fn run(seed: u64, steps: u64, value_max: u64) {
             twin.restore(&SnapshotRef::in_memory(at, bytes.clone())).expect("a sound snapshot");
             assert_eq!(twin.digest(), digest, "{}", context());
             assert_eq!(snapshot_of(&twin), bytes, "{}: read back and written again", context());
-            if draw.one_in(4) {
+            let own = on_disk::saved(&store, &bytes, &mut draw.rng);
+            if draw.one_in(3) {
                 // Watchers survive a restored snapshot.
-                store.restore(&SnapshotRef::in_memory(at, bytes)).expect("a sound snapshot");
+                let snapshot = if draw.one_in(2) { own } else { SnapshotRef::in_memory(at, bytes) };
+                store.restore(&snapshot).expect("a sound snapshot");
             }
         }
         for (id, _) in store.leases().iter() {

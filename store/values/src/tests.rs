@@ -1,1 +1,185 @@
+//! Values on a disk in memory, with sizes so small that a test has many blocks, runs and segments.
 
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_core::{Index, Rng};
+use synod_wal::{Disk, Fate, Fault, MemoryDisk, OperationKind};
+
+use crate::{Files, Options, Reader, Rev, Table, Values};
+
+const SMALL: Options = Options {
+    value_bytes_min: 1,
+    block_bytes: 300,
+    run_bytes: 1000,
+    segment_bytes: 5000,
+    unsealed_bytes_max: 4000,
+    cache_bytes: 4000,
+    are_linked: true,
+};
+
+fn rev(main: i64) -> Rev {
+    Rev { main, sub: main as u32 % 3 }
+}
+
+/// Random bytes, so that files are as large as their values.
+fn value(main: i64) -> Vec<u8> {
+    let mut rng = Rng::new(main as u64);
+    (0..1 + rng.below(200)).map(|_| rng.below(256) as u8).collect()
+}
+
+fn open(disk: &MemoryDisk) -> Arc<Files> {
+    Files::open(Arc::new(disk.clone()), SMALL).unwrap()
+}
+
+fn filled(files: &Arc<Files>, count: i64) -> Values {
+    let mut values = Values::new(Some(files.clone()));
+    (0..count).for_each(|main| values.push(rev(main + 1), &value(main + 1)));
+    while files.seal().unwrap_or(false) {}
+    values
+}
+
+fn read(values: &Values, main: i64) -> io::Result<Bytes> {
+    Reader::default().read(&values.find(rev(main)))
+}
+
+fn assert_holds(values: &Values, mains: impl IntoIterator<Item = i64>) {
+    mains.into_iter().for_each(|main| assert_eq!(read(values, main).unwrap(), value(main), "{main}"));
+}
+
+fn reclaim(values: &mut Values, kept: impl Iterator<Item = i64> + Clone) {
+    let reclaimed = values.reclaim(|| kept.clone().map(|main| (rev(main), value(main).len())));
+    values.replace(&reclaimed);
+}
+
+/// The table of a snapshot, whose file is empty here.
+fn snapshot(disk: &MemoryDisk, values: &Values, at: u64) -> Option<(Table, Rev)> {
+    disk.create(&format!("snapshot-{at:016x}")).ok()?;
+    values.table_for(Index(at))
+}
+
+/// Every value is read back from wherever it is, and neither the cache nor the unsealed runs outgrow their bounds.
+#[test]
+fn memory_is_bounded() {
+    let files = open(&MemoryDisk::new());
+    let mut values = Values::new(Some(files.clone()));
+    for main in 1..2000 {
+        values.push(rev(main), &value(main));
+        assert_holds(&values, [main, main / 2 + 1, 1]);
+        let numbers = files.numbers();
+        assert!(numbers.cached_bytes <= 4000 && numbers.unsealed_bytes <= 4000, "{numbers:?}");
+    }
+    assert!(read(&values, 2000).is_err());
+}
+
+/// Without waiting, a value comes from memory or not at all.
+#[test]
+fn a_reader_that_must_not_wait_leaves_the_disk_alone() {
+    let disk = MemoryDisk::new();
+    let values = filled(&open(&disk), 500);
+    let before = disk.operations();
+    assert_eq!(Reader::default().try_read(&values.find(rev(1))), None);
+    assert_eq!(disk.operations(), before);
+    assert_holds(&values, [1]);
+    assert_eq!(Reader::default().try_read(&values.find(rev(1))).unwrap(), value(1));
+}
+
+/// Files go when neither a copy nor a snapshot needs them, and then take about twice what is kept at most.
+#[test]
+fn space_comes_back() {
+    let disk = MemoryDisk::new();
+    let files = open(&disk);
+    let mut values = filled(&files, 2000);
+    let (full, frozen) = (files.numbers().file_bytes, values.clone());
+    snapshot(&disk, &values, 1).unwrap();
+    let kept = (1..=2000).step_by(10);
+    reclaim(&mut values, kept.clone());
+    assert_eq!(files.sweep().unwrap(), 0);
+    assert_holds(&frozen, 1..=2000);
+    drop(frozen);
+    assert_eq!(files.sweep().unwrap(), 0, "the snapshot needs them");
+    disk.unlink("snapshot-0000000000000001");
+    assert!(files.sweep().unwrap() > 20);
+    assert!(files.numbers().file_bytes < full / 5, "{:?} of {full}", files.numbers());
+    assert_holds(&values, kept);
+    reclaim(&mut values, 0..0);
+    files.sweep().unwrap();
+    assert_eq!(disk.names(), [""; 0]);
+}
+
+/// The disk dies at each operation of sealing, reclaiming and deleting, and loses some of what was not synced. The
+/// values stay readable in memory, and the last snapshot has all of its own after a restart.
+#[test]
+fn a_power_cut_at_any_point_loses_nothing() {
+    let kept = (1..=150).step_by(3);
+    for cut in 0.. {
+        let (disk, mut rng) = (MemoryDisk::new(), Rng::new(cut));
+        let files = open(&disk);
+        disk.on_operation(move |operation| {
+            match operation.number > cut && operation.kind != OperationKind::Read {
+                true => Fault::FailAfter(7, io::Error::other("the power is off")),
+                false => Fault::None,
+            }
+        });
+        let mut values = filled(&files, 150);
+        let first = snapshot(&disk, &values, 1);
+        reclaim(&mut values, kept.clone());
+        let _ = files.sweep();
+        let second = snapshot(&disk, &values, 2);
+        if second.is_some() {
+            let _ = disk.remove("snapshot-0000000000000001");
+        }
+        let is_complete = files.sweep().is_ok() && disk.operations() <= cut;
+        assert_holds(&values, kept.clone());
+        disk.heal();
+        disk.crash(|_| if rng.below(2) == 0 { Fate::Lost } else { Fate::Kept });
+        if let Some((table, last)) = second.or(first) {
+            assert_holds(
+                &table.open(&open(&disk)).unwrap().0,
+                kept.clone().filter(|main| *main <= last.main),
+            );
+        }
+        if is_complete {
+            return assert!(cut > 40, "{cut} operations");
+        }
+    }
+}
+
+/// A flipped bit anywhere in a file is an error that names it, and never a wrong value.
+#[test]
+fn damage_is_found() {
+    let disk = MemoryDisk::new();
+    let (table, last) = snapshot(&disk, &filled(&open(&disk), 20), 1).unwrap();
+    let name = "values-0000000000000001";
+    let opened = |change: &dyn Fn(&mut Vec<u8>)| {
+        let disk = disk.duplicate();
+        disk.edit(name, change);
+        table.open(&open(&disk)).map(|(values, _)| values)
+    };
+    for place in 0..disk.contents(name).unwrap().len() {
+        let found = opened(&|bytes| bytes[place] ^= 1 << (place % 8)).and_then(|values| {
+            (1..=last.main)
+                .for_each(|main| assert!(read(&values, main).ok().is_none_or(|it| it == value(main))));
+            values.verify()
+        });
+        assert!(found.unwrap_err().to_string().contains(name), "byte {place}");
+    }
+    assert!(opened(&|bytes| bytes.truncate(100)).unwrap_err().to_string().contains("truncated"));
+}
+
+/// A table with any bytes is refused, or gives right values or errors.
+#[test]
+fn malformed_tables_do_no_harm() {
+    let (disk, mut rng) = (MemoryDisk::new(), Rng::new(1));
+    let files = open(&disk);
+    let (table, _) = snapshot(&disk, &filled(&files, 100), 1).unwrap();
+    for _ in 0..3000 {
+        let mut bytes = table.0.to_vec();
+        bytes[rng.below(table.0.len() as u64) as usize] = rng.below(256) as u8;
+        bytes.truncate(bytes.len() - rng.below(2) as usize);
+        let Ok((values, _)) = Table(bytes.into()).open(&files) else { continue };
+        let main = 1 + rng.below(100) as i64;
+        assert!(read(&values, main).ok().is_none_or(|it| it == value(main)));
+    }
+}
