@@ -3,8 +3,9 @@
 use crate::arena::{Arena, At};
 use crate::error::OpError;
 
-/// The size of all pieces that are compared at a time, and the least size of one.
+/// The size of all pieces that are compared at a time.
 const PIECES_BYTES: usize = 16 << 20;
+/// Bytes of each value that a sort by value holds in memory, however many keys it has.
 const PIECE_BYTES_MIN: usize = 32;
 
 /// Sorts stably; waits for the disk.

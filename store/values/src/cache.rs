@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 pub(crate) type Key = (u64, u64);
 
 /// No block takes more than this part of the cache, so that one long value does not empty it.
-const SHARE_MAX: usize = 4;
+const SHARE: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct Cache {
@@ -42,7 +42,7 @@ impl Cache {
     }
 
     pub(crate) fn insert(&self, key: Key, block: &Bytes) {
-        if block.len() > self.bytes_max / SHARE_MAX {
+        if block.len() > self.bytes_max / SHARE {
             return;
         }
         // Freed after the lock is released.

@@ -25,7 +25,7 @@ const RUNS_AT_ONCE: usize = 4;
 /// The pause after sealing has failed.
 const SEAL_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// With more snapshots than this on record, a sweep asks the disk which are left.
-const SNAPSHOTS_MAX: usize = 4;
+const SNAPSHOTS_USUAL: usize = 4;
 
 /// Sizes and choices. Files that were written with any of them can be read with any other.
 #[derive(Clone, Copy, Debug)]
@@ -299,7 +299,7 @@ impl Files {
             |segment: &Option<Arc<Segment>>| segment.as_ref().is_none_or(|it| Arc::strong_count(it) == 1);
         let (mut gone, before): (BTreeSet<Index>, u64) = {
             let known = self.known.lock();
-            if known.snapshots.len() <= SNAPSHOTS_MAX && !known.segments.values().any(is_unused) {
+            if known.snapshots.len() <= SNAPSHOTS_USUAL && !known.segments.values().any(is_unused) {
                 return Ok(0);
             }
             (known.snapshots.keys().copied().collect(), known.announcements)

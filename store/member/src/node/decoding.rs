@@ -15,9 +15,9 @@ use synod_kv::snapshot::State;
 use synod_kv::values::Files;
 use synod_replica::Piece;
 
-/// Pieces that wait for the decoder; with more, the transfer waits.
+/// Pieces of a peer's snapshot that wait for its decoder; with more, the transfer waits.
 const PIECES_MAX: usize = 8;
-/// After this time without a piece, the transfer counts as given up.
+/// After this time without a piece of a peer's snapshot, its decoder ends.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 /// The snapshot that is being decoded, if any; clones share it.
