@@ -99,13 +99,13 @@ fn before_it_begins() {
 /// A snapshot without enough space is reported and retried; the member continues to serve.
 #[test]
 fn while_it_saves_a_snapshot() {
-    // 4 MiB of log leave no space for a snapshot of 3 MB until the disk grows. Only 16 KiB of long values count for the
-    // snapshot interval.
-    let flags = [&QUICK[..], &["--snapshot-count=1", "--snapshot-bytes=90000"]].concat();
+    // 4 MiB of log leave no space for 3 MB of values, in a snapshot or at half their size in files, until the disk grows.
+    let flags = [&QUICK[..], &["--snapshot-count=1", "--snapshot-bytes=2900000"]].concat();
     let mut cluster = Cluster::prepare(1, &flags);
     let Some(disk) = Mounted::at(&cluster.members[0].data, "5m") else { return skipped() };
     let mut client = revived(&mut cluster);
-    let value = "v".repeat(500_000);
+    let mut rng = synod_core::Rng::new(1);
+    let value: String = (0..31_250).map(|_| format!("{:016x}", rng.next_u64())).collect();
     for i in 0..6 {
         client.put(&format!("key-{i}"), &value).expect("the log has room");
     }

@@ -335,7 +335,7 @@ fn reads_that_are_put_off_see_their_moment() {
         reply
     });
     assert_eq!(replies.each_ref().map(TxnReply::is_unread), [false, true]);
-    replies[1].read();
+    replies[1].read().expect("it is in memory");
     assert!(!replies[1].is_unread());
     assert_eq!(replies[0], replies[1]);
 }

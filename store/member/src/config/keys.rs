@@ -107,7 +107,6 @@ const ZERO_IS_DEFAULT: &[&str] = &[
     "max-txn-ops",
     "self-signed-cert-validity",
     "snapshot-bytes",
-    "value-cache-bytes",
     "snapshot-count",
     "warning-apply-duration",
     "warning-unary-request-duration",
