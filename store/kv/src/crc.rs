@@ -1,7 +1,7 @@
 //! Continues a CRC-32C over bytes of which only the length and the checksum are known.
 //!
 //! Appending n bytes multiplies a checksum by x^(8n) modulo the polynomial, and adds theirs. `crc32c::crc32c_combine`
-//! builds its matrices anew for each call, which takes longer than reading a value of 100 KB would.
+//! rebuilds its matrices for each call, which takes longer than reading a value of 100 KB would.
 
 /// The polynomial, with x^0 in the highest bit.
 const POLYNOMIAL: u32 = 0x82f6_3b78;

@@ -25,7 +25,7 @@ pub(crate) struct Opened {
     pub(crate) files: Arc<Files>,
 }
 
-/// Opens the data folder. `decoding` begins with the snapshot before the log's records are read.
+/// Opens the data directory. `decoding` begins with the snapshot before the log's records are read.
 ///
 /// # Errors
 /// If the folder cannot be used, or its log is damaged or missing.

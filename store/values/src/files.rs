@@ -173,7 +173,7 @@ impl Files {
         drop(queue);
         self.queued.notify_one();
         if is_behind {
-            // The values are safe in memory, and whoever seals in the background reports the cause.
+            // The values are safe in memory, and the sealing thread reports the cause.
             let _ = self.seal();
         }
     }

@@ -1,6 +1,6 @@
 //! Frees the space of compacted values.
 //!
-//! A run without a kept value is dropped. A segment that is less than half kept has its kept values written anew, so
+//! A run without a kept value is dropped. A segment that is less than half kept has its kept values rewritten, so
 //! files take at most about twice what is kept, and each removed byte moves at most one other. The work is done on a
 //! frozen state and changes no run: other frozen states and older snapshots keep what they need.
 
