@@ -1,7 +1,8 @@
-//! A response body that is produced while it is sent: a background thread makes the next piece once the last one has
-//! been taken.
+//! A response body that is produced while it is sent: a background thread makes the next batch of pieces while the last
+//! one is taken.
 //!
-//! A response of any size thus costs the event loop only the write, and memory for one piece.
+//! A response of any size thus costs the event loop only the write, and memory for two batches. Batches start small and
+//! grow as they are taken: a client that does not read holds little, and a fast one needs few changes of thread.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -15,8 +16,12 @@ use crate::background::{drop_later, run_reading, run_short};
 /// The iterator that produces the body.
 type Source = Box<dyn Iterator<Item = Bytes> + Send>;
 
-/// The least size of a piece, except for the last.
-const BATCH_BYTES: usize = 64 * 1024;
+/// The size of the first batch.
+const FIRST_BATCH_BYTES: usize = 64 * 1024;
+/// Batches grow to this size.
+const FULL_BATCH_BYTES: usize = 512 * 1024;
+/// A batch is this part of what was made before it.
+const GROWTH_DIVISOR: usize = 2;
 
 /// The remaining pieces of a large response.
 pub(super) struct BackgroundPieces {
@@ -24,6 +29,8 @@ pub(super) struct BackgroundPieces {
     ready: VecDeque<Bytes>,
     source: Held,
     is_from_disk: bool,
+    /// The size of all batches so far.
+    made_bytes: usize,
 }
 
 enum Held {
@@ -40,7 +47,7 @@ struct Made {
 
 impl BackgroundPieces {
     pub(super) fn new(source: Source, is_from_disk: bool) -> BackgroundPieces {
-        BackgroundPieces { ready: VecDeque::new(), source: Held::Here(source), is_from_disk }
+        BackgroundPieces { ready: VecDeque::new(), source: Held::Here(source), is_from_disk, made_bytes: 0 }
     }
 
     /// The next piece; `None` at the end.
@@ -50,8 +57,7 @@ impl BackgroundPieces {
                 return Poll::Ready(Some(piece));
             }
             self.source = match std::mem::replace(&mut self.source, Held::Over) {
-                Held::Here(source) if self.is_from_disk => Held::Away(run_reading(move || make(source))),
-                Held::Here(source) => Held::Away(run_short(move || make(source))),
+                Held::Here(source) => self.begin_batch(source),
                 Held::Away(mut away) => match Pin::new(&mut away).poll(context) {
                     Poll::Pending => {
                         self.source = Held::Away(away);
@@ -59,31 +65,74 @@ impl BackgroundPieces {
                     }
                     Poll::Ready(made) => {
                         let made = made.expect("making a piece of an answer does not fail");
+                        self.made_bytes += made.pieces.iter().map(Bytes::len).sum::<usize>();
                         self.ready = made.pieces;
-                        made.source.map_or(Held::Over, Held::Here)
+                        let reads_ahead = self.made_bytes >= FULL_BATCH_BYTES;
+                        match made.source {
+                            Some(source) if reads_ahead => self.begin_batch(source),
+                            source => source.map_or(Held::Over, Held::Here),
+                        }
                     }
                 },
                 Held::Over => return Poll::Ready(None),
             };
         }
     }
+
+    fn begin_batch(&self, source: Source) -> Held {
+        let bytes = (self.made_bytes / GROWTH_DIVISOR).clamp(FIRST_BATCH_BYTES, FULL_BATCH_BYTES);
+        let work = move || make(source, bytes);
+        Held::Away(if self.is_from_disk { run_reading(work) } else { run_short(work) })
+    }
 }
 
 /// The source is dropped in the background: it may hold the last reference to a large amount of memory.
 impl Drop for BackgroundPieces {
     fn drop(&mut self) {
-        if let Held::Here(source) = std::mem::replace(&mut self.source, Held::Over) {
-            drop_later(source);
+        match std::mem::replace(&mut self.source, Held::Over) {
+            Held::Over => {}
+            // A batch that was made ahead waits in the channel, with the source.
+            held => drop_later(held),
         }
     }
 }
 
-fn make(mut source: Source) -> Made {
+fn make(mut source: Source, batch_bytes: usize) -> Made {
     let (mut pieces, mut bytes) = (VecDeque::new(), 0);
-    while bytes < BATCH_BYTES {
+    while bytes < batch_bytes {
         let Some(piece) = source.next() else { return Made { pieces, source: None } };
         bytes += piece.len();
         pieces.extend(Some(piece).filter(|piece| !piece.is_empty()));
     }
     Made { pieces, source: Some(source) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+    use super::*;
+
+    /// Pieces keep their order, and little is made ahead of a client that has read little.
+    #[tokio::test]
+    async fn a_response_is_made_only_a_little_ahead() {
+        const PIECE_BYTES: usize = 16 * 1024;
+        let made = Arc::new(AtomicUsize::new(0));
+        let counted = made.clone();
+        let source = (0..=u8::MAX).map(move |number| {
+            counted.fetch_add(PIECE_BYTES, SeqCst);
+            Bytes::from(vec![number; PIECE_BYTES])
+        });
+        let mut pieces = BackgroundPieces::new(Box::new(source), true);
+        for number in 0..=u8::MAX {
+            let piece = poll_fn(|context| pieces.poll_next(context)).await.unwrap();
+            assert_eq!(piece[0], number);
+            let taken = usize::from(number) * PIECE_BYTES;
+            let allowed = (2 * taken).clamp(FIRST_BATCH_BYTES, 2 * FULL_BATCH_BYTES);
+            assert!(made.load(SeqCst) - taken <= allowed, "after {taken} bytes");
+        }
+        assert_eq!(poll_fn(|context| pieces.poll_next(context)).await, None);
+    }
 }
