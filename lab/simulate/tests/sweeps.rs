@@ -1,7 +1,9 @@
 //! The sweeps of every protocol: the same tests for each of them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use synod_sim::disk::Call;
 use synod_sim::family::Family;
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
@@ -87,4 +89,21 @@ fn what_broke_once_stays_whole() {
     sweep::<synod_sim::families::BackupFamily>("all", 554..555, 40);
     // Only the sender of a snapshot could confirm the decisions after it.
     sweep::<synod_sim::families::PbftFamily>("all", 6..7, 15);
+}
+
+/// The power fails while files of values are created, written, synced and deleted, and nothing acknowledged is lost.
+#[test]
+fn the_power_fails_in_files_of_values() {
+    let mut cut = BTreeSet::new();
+    let options = wishes("power,crash-point", 15);
+    let report = store::campaign::<synod_sim::families::RaftFamily>(0..150, &options, |_, outcome| {
+        let sites = outcome.coverage.sites.iter();
+        let hit = sites.filter(|(site, _, cuts)| site.file == "file of values" && *cuts > 0);
+        cut.extend(hit.map(|(site, ..)| site.call));
+        GoOn::Yes
+    });
+    let report = report.expect("it runs");
+    assert!(report.failures.is_empty(), "{}", report.table());
+    let wanted = [Call::Create, Call::Write, Call::SyncData, Call::Remove];
+    assert!(cut.is_superset(&wanted.into()), "{cut:?}");
 }

@@ -23,8 +23,18 @@ pub struct SimulatedStore {
     pub(super) store: Store,
     /// Whether it belongs to an older release, which knows neither users nor snapshots with them.
     is_older: bool,
-    /// Whether its values go to files. That changes from start to start, so members read what they would not write.
-    uses_files: bool,
+    /// It changes from start to start, so members read what they would not write.
+    storage: Storage,
+}
+
+/// Where a store keeps its values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Storage {
+    Memory,
+    /// In files, several to a block and to a sync.
+    Batched,
+    /// In files, each with its own sync: so many disk calls that faults often hit them.
+    Singly,
 }
 
 impl SimulatedStore {
@@ -34,16 +44,23 @@ impl SimulatedStore {
             // Few keys are enough for a deletion in steps. Members that differ in this must still agree.
             store.limit_keys_at_once((start.seed >> 8) as usize % 3);
         }
-        SimulatedStore { store, is_older: start.is_older, uses_files: !start.is_older && start.seed % 3 == 1 }
+        let storage = match start.seed % 3 {
+            1 if !start.is_older => Storage::Batched,
+            2 if !start.is_older => Storage::Singly,
+            _ => Storage::Memory,
+        };
+        SimulatedStore { store, is_older: start.is_older, storage }
     }
 
     /// Keeps values on this disk, in blocks, runs and files so small that a run has many.
     pub(super) fn attach(&mut self, disk: Arc<dyn Disk>, are_linked: bool) -> io::Result<()> {
+        let (run_bytes, segment_bytes) =
+            if self.storage == Storage::Singly { (1, 128) } else { (256, 1 << 10) };
         let options = Options {
-            value_bytes_min: if self.uses_files { 1 } else { usize::MAX },
+            value_bytes_min: if self.storage == Storage::Memory { usize::MAX } else { 1 },
             block_bytes: 64,
-            run_bytes: 256,
-            segment_bytes: 1 << 10,
+            run_bytes,
+            segment_bytes,
             unsealed_bytes_max: 1 << 10,
             cache_bytes: 1 << 10,
             are_linked,
@@ -54,7 +71,8 @@ impl SimulatedStore {
 
     /// Now and then does what a server's threads do for the files. As there, a failure is left for the next attempt.
     fn tend_files(&mut self, at: Index) {
-        let Some(files) = self.store.files().filter(|_| at.0.is_multiple_of(4)).cloned() else { return };
+        let is_due = self.storage == Storage::Singly || at.0.is_multiple_of(4);
+        let Some(files) = self.store.files().filter(|_| is_due).cloned() else { return };
         let _ = files.seal();
         if let Some(reclaim) = self.store.take_reclaim() {
             self.store.reclaimed(&reclaim.run());
