@@ -47,6 +47,11 @@ upgrade: (_release "52962e6") (_release "c7cbf02")
     bench/upgrade target/releases/52962e6/bin/synod target/release/synod
     bench/upgrade target/releases/c7cbf02/bin/synod target/release/synod --users
 
+# A real member loses power while it converts older data, seals values and reclaims space. Needs root.
+power-loss: (_release "c7cbf02")
+    cargo build --release
+    bench/power-loss target/releases/c7cbf02/bin/synod target/release/synod
+
 # Builds an earlier commit of this repository into target/releases, once.
 _release commit:
     #!/bin/sh -eu
@@ -64,11 +69,11 @@ bench-seam:
 bench-library *args:
     cargo run --release --manifest-path bench/library/Cargo.toml --target-dir target -- {{args}}
 
-# One million keys on one member: memory, restart, a large range (docs/figures.md).
+# One million keys on one member: memory, restart, a large range (docs/figures/).
 million:
     cargo test --release -p synod-cli --test million -- --ignored --nocapture
 
-# Three members at half, all and twice of what they can do: goodput and latency (docs/figures.md).
+# Three members at half, all and twice of what they can do: goodput and latency (docs/figures/).
 overload:
     cargo test --release -p synod-cli --test overload -- --ignored --nocapture
 
@@ -76,20 +81,20 @@ overload:
 messages:
     cargo run --release -- simulate messages
 
-# The store alone: applying, reading, freezing, memory (docs/figures.md).
+# The store alone: applying, reading, freezing, memory (docs/figures/).
 bench-store:
     cargo run --release -p synod-kv --example measure
 
-# The log alone: records and syncs a second (docs/figures.md).
+# The log alone: records and syncs a second (docs/figures/).
 bench-log:
     cargo run --release -p synod-wal --example append
 
-# Every bit of a log flipped, one at a time; and in living clusters, one for each outcome (docs/figures.md).
+# Every bit of a log flipped, one at a time; and in living clusters, one for each outcome (docs/figures/).
 rot:
     cargo test --release -p synod-wal --test rot -- --ignored
     cargo test --release -p synod-simulate --test raft -- --ignored --nocapture
 
-# How the checker grows, as docs/checker-growth.svg and as a table (docs/figures.md).
+# How the checker grows, as docs/checker-growth.svg and as a table (docs/figures/).
 bench-check:
     cargo run --release -p synod-check-cli --example growth docs/checker-growth.svg
     cargo build --release
@@ -108,7 +113,7 @@ explanations histories="10000":
 sweep protocol="raft" seeds="1000":
     cargo run --release -- simulate --protocol {{protocol}} --seeds {{seeds}}
 
-# How fast simulated time runs on one core (docs/figures.md).
+# How fast simulated time runs on one core (docs/figures/).
 bench-sim:
     cargo run --release -p synod-simulate --example speed
 
@@ -120,17 +125,17 @@ year protocol="raft" days="365":
 mutants protocol="raft":
     cargo run --release -p synod-cli --features mutants -- simulate mutants --protocol {{protocol}} --into docs/simulator/mutants-{{protocol}}.md
 
-# How soon `synod test` finds the planted bugs of the example nodes (docs/figures.md).
+# How soon `synod test` finds the planted bugs of the example nodes (docs/figures/).
 test-bugs filter="":
     cargo build --release
     examples/nodes/test.sh target/release/synod bugs {{filter}}
 
-# The correct example nodes, 100 seeds each under all faults (docs/figures.md).
+# The correct example nodes, 100 seeds each under all faults (docs/figures/).
 test-seeds filter="":
     cargo build --release
     examples/nodes/test.sh target/release/synod correct {{filter}}
 
-# Messages a second that `synod test` routes among five nodes (docs/figures.md).
+# Messages a second that `synod test` routes among five nodes (docs/figures/).
 bench-routing:
     cargo build --release -p synod-cli -p synod-harness --bin synod --example relay
     target/release/synod test -w echo --bin target/release/examples/relay --time-limit 10 --store target/store
@@ -152,11 +157,11 @@ papers: generals
 generals:
     cargo run --release -- simulate generals --into docs/papers/generals.md
 
-# The eight shapes of partitions, with three, five and seven replicas (docs/figures.md).
+# The eight shapes of partitions, with three, five and seven replicas (docs/figures/).
 partitions:
     cargo test --release -p synod-simulate --test partitions -- --nocapture
 
-# How long an adversary keeps two duelling proposers from choosing anything (docs/figures.md).
+# How long an adversary keeps two duelling proposers from choosing anything (docs/figures/).
 duel:
     cargo run --release -p synod-protocols --example duel
 
@@ -165,23 +170,25 @@ fuzz target seconds="60":
     mkdir -p fuzz/target/grown/{{target}}
     cargo fuzz run -s none {{target}} fuzz/target/grown/{{target}} fuzz/corpus/{{target}} -- -max_total_time={{seconds}} -timeout=10
 
-# Side by side with a real etcd: `just compare /usr/bin/etcd`; everything into target/compare.md and target/compare.json, and with `cargo xtask figures` into docs/figures.md.
+# Side by side with a real etcd: `just compare /usr/bin/etcd`; everything into target/compare.md and target/compare.json, and with `cargo xtask figures` into docs/figures/.
 compare +etcd:
     bench/compare {{etcd}}
 
-# The rows that fill memory fastest, after free memory was written to (docs/figures.md).
-warm etcd:
-    cargo run --release -- bench compare --etcd {{etcd}} --warm-memory --seconds 2 --only put --only "scale: put, values of 65536" --json target/warm.json
+# The loads of docs/figures.md beside etcd, and that page's tables and charts. Needs h2load, and an hour.
+headlines etcd: (_release "c7cbf02")
+    cargo build --release
+    bench/measure {{etcd}} --older target/releases/c7cbf02/bin/synod
+    bench/figures-page
 
-# Ten million keys on one member, beside etcd (docs/figures.md).
+# Ten million keys on one member, beside etcd (docs/figures/).
 huge etcd:
     cargo run --release -- bench compare --etcd {{etcd}} --only huge --rounds 1 --json target/huge.json
 
-# All tables with peers, measured and written into docs/figures.md; further programs as for `stores`. Needs perf, and 45 minutes.
-figures etcd *programs: (compare etcd "-- --seconds 2") (warm etcd) (huge etcd) (stores "--seconds 2 --etcd" etcd programs) (stages "--seconds 5 --etcd" etcd)
+# All tables with peers, measured and written into docs/figures/; further programs as for `stores`. Needs perf, and 45 minutes.
+figures etcd *programs: (compare etcd "-- --seconds 2") (huge etcd) (stores "--seconds 2 --etcd" etcd programs) (stages "--seconds 5 --etcd" etcd)
     cargo xtask figures
 
-# A put's processor time by stage, from a profile, beside the limits (docs/figures.md). Needs perf.
+# A put's processor time by stage, from a profile, beside the limits (docs/figures/). Needs perf.
 stages *flags:
     cargo build --release
     cargo build --release -p synod-load --example bare
@@ -235,7 +242,7 @@ _failover command *flags:
     go build -C bench/failover -o ../../target/failover .
     target/failover {{command}} --synod target/release/synod --json target/failover-{{command}}.json --into docs/failover.md {{flags}}
 
-# What each protocol gives and costs, and how that grows with the members; with `cargo xtask figures` into docs/figures.md.
+# What each protocol gives and costs, and how that grows with the members; with `cargo xtask figures` into docs/figures/.
 family:
     cargo run --release -- bench family --markdown target/family.md
 

@@ -1,4 +1,4 @@
-//! One million keys of 16 + 256 bytes on one member: memory, restart and a large range, for `docs/figures.md`.
+//! One million keys of 16 + 256 bytes on one member: memory, restart and a large range, for `docs/figures/huge.md`.
 //!
 //! Run by `just million` and not with the other tests, because it is a measurement: it only checks that all keys are
 //! there.

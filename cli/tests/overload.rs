@@ -1,4 +1,4 @@
-//! Overload: throughput and latency of three members at twice the load that they can handle, for `docs/figures.md`.
+//! Overload: throughput and latency of three members at twice the load that they can handle, for `docs/figures/soak.md`.
 //!
 //! Run by `just overload` and not with the other tests, because it takes two minutes and needs an otherwise idle
 //! machine. `abuse/crowds.rs` checks in the ordinary run that excess requests are refused without effect.

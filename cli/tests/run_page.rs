@@ -221,7 +221,7 @@ fn the_page_can_be_read_by_all() {
 }
 
 /// Measures the page of a million events: its size, the time until it can be used, and the time between two frames while it
-/// scrolls (docs/figures.md).
+/// scrolls (docs/figures/simulator.md).
 #[test]
 #[ignore = "a measurement: cargo test --release -p synod-cli --test run_page -- --ignored --nocapture"]
 fn a_million_events_scroll() {

@@ -1,4 +1,4 @@
-//! Puts the outcome of long measurements into `docs/figures.md`. Of `bench/compare` (`target/compare.json`) there is one line for each load,
+//! Puts the outcome of long measurements into `docs/figures/NAME.md`. Of `bench/compare` (`target/compare.json`) there is one line for each load,
 //! Synod's value next to that of the better etcd; the others have written their tables as they are, into `target/NAME.md`.
 
 use std::fmt::Write as _;
@@ -8,22 +8,20 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-/// The page, from the workspace's root.
-const PAGE: &str = "docs/figures.md";
+/// The directory of the pages, from the workspace's root.
+const PAGES: &str = "docs/figures";
 
 /// The measurements that write a table, by the names of their recipes and parts.
 const TABLES: [&str; 5] = ["family", "stores", "stages", "soak", "checker"];
 
 /// The runs of `bench/compare`, by the names of their files and parts.
-const COMPARISONS: [&str; 3] = ["compare", "warm", "huge"];
+const COMPARISONS: [&str; 2] = ["compare", "huge"];
 
-/// Writes into the page what was measured since; what was not stays as it is.
+/// Writes into the pages what was measured since; what was not stays as it is.
 ///
 /// # Errors
-/// When nothing was measured, or an outcome or the page cannot be read, or is not what it should be.
+/// When nothing was measured, or an outcome or a page cannot be read, or is not what it should be.
 pub(crate) fn write(workspace: &Path) -> Result<()> {
-    let page = workspace.join(PAGE);
-    let mut text = fs::read_to_string(&page).with_context(|| format!("read {}", page.display()))?;
     let outcome = |name: &str| fs::read_to_string(workspace.join("target").join(name)).ok();
     let mut found: Vec<(&str, String)> =
         TABLES.into_iter().filter_map(|name| Some((name, outcome(&format!("{name}.md"))?))).collect();
@@ -34,17 +32,19 @@ pub(crate) fn write(workspace: &Path) -> Result<()> {
     }
     ensure!(!found.is_empty(), "nothing was measured: run `just compare ETCD` or another");
     for (name, table) in found {
-        text = with(&text, name, &table)?;
+        let page = workspace.join(format!("{PAGES}/{name}.md"));
+        let text = fs::read_to_string(&page).with_context(|| format!("read {}", page.display()))?;
+        fs::write(&page, with(&text, name, &table)?).with_context(|| format!("write {}", page.display()))?;
     }
-    fs::write(&page, text).with_context(|| format!("write {}", page.display()))
+    Ok(())
 }
 
 /// The page with a new part between the markers of this name.
 fn with(page: &str, name: &str, part: &str) -> Result<String> {
     let (begin, end) =
         (format!("<!-- {name}: written by `cargo xtask figures` -->"), format!("<!-- end of {name} -->"));
-    let (head, rest) = page.split_once(&begin).with_context(|| format!("{PAGE} lacks the line {begin}"))?;
-    let (_, tail) = rest.split_once(&end).with_context(|| format!("{PAGE} lacks the line {end}"))?;
+    let (head, rest) = page.split_once(&begin).with_context(|| format!("{name}.md lacks the line {begin}"))?;
+    let (_, tail) = rest.split_once(&end).with_context(|| format!("{name}.md lacks the line {end}"))?;
     Ok(format!("{head}{begin}\n\n{}\n\n{end}{tail}", part.trim()))
 }
 

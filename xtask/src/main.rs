@@ -1,7 +1,7 @@
 //! Chores of the workspace, run as `cargo xtask <chore>`.
 //!
 //! `limits` writes the tables of `docs/limits.md` from the limits that stand in the sources, `figures` those of
-//! `docs/figures.md` that compare Synod with etcd, from the last run of `bench/compare`.
+//! `docs/figures/` that compare Synod with etcd, from the last run of `bench/compare`.
 
 mod figures;
 mod limits;

@@ -7,7 +7,7 @@
 //! heartbeats. Links take 1 ms one way, disks 0.1 to 0.4 ms. The cluster is simulated, the replicas run the
 //! production code.
 //!
-//! `cargo run --release -p synod-simulate --example failover` prints a table of `docs/figures.md`.
+//! `cargo run --release -p synod-simulate --example failover` prints a table of `docs/figures/soak.md`.
 
 use std::time::Duration;
 

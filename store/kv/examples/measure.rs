@@ -1,6 +1,6 @@
 //! Measures the store alone: time and memory, on one core, without log, network or disk.
 //!
-//! `cargo run --release -p synod-kv --example measure [-- KEYS]` prints one figure per line; `docs/figures.md`
+//! `cargo run --release -p synod-kv --example measure [-- KEYS]` prints one figure per line; `docs/figures/stages.md`
 //! keeps them. Keys are 16 bytes, values 256, written in a shuffled order.
 #![allow(
     clippy::disallowed_methods,
