@@ -43,7 +43,8 @@ pub(crate) fn write(workspace: &Path) -> Result<()> {
 fn with(page: &str, name: &str, part: &str) -> Result<String> {
     let (begin, end) =
         (format!("<!-- {name}: written by `cargo xtask figures` -->"), format!("<!-- end of {name} -->"));
-    let (head, rest) = page.split_once(&begin).with_context(|| format!("{name}.md lacks the line {begin}"))?;
+    let (head, rest) =
+        page.split_once(&begin).with_context(|| format!("{name}.md lacks the line {begin}"))?;
     let (_, tail) = rest.split_once(&end).with_context(|| format!("{name}.md lacks the line {end}"))?;
     Ok(format!("{head}{begin}\n\n{}\n\n{end}{tail}", part.trim()))
 }
