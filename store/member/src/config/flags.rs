@@ -118,6 +118,10 @@ const HONOURED: &[Flag] = honoured! {
     "enable-grpc-gateway" = "true",
     /// Maximum number of learners in the cluster
     "max-learners" = "1",
+    /// Synod: a member that lost its data joins again as a learner, catches up, and takes over its old vote
+    "auto-replace" = "false",
+    /// Synod: promote a learner once it has caught up with the leader
+    "auto-promote" = "false",
     /// A request that takes longer than this is logged
     "warning-unary-request-duration" = "300ms",
     /// Compare the data with the other members' before clients are served

@@ -29,6 +29,10 @@ pub struct Settings {
     pub founding: Founding,
     /// Whether the member starts a cluster of its own with its data.
     pub force_new_cluster: bool,
+    /// Whether a member that lost its data replaces itself.
+    pub auto_replace: bool,
+    /// Whether learners that have caught up are promoted.
+    pub auto_promote: bool,
     /// The replication protocol.
     pub protocol: &'static ServedProtocol,
     /// The values of the protocol's own flags.
@@ -108,6 +112,8 @@ impl Settings {
             observing: Observing::read(values)?,
             logging: Logging::read(values)?,
             force_new_cluster: values.boolean("force-new-cluster")?,
+            auto_replace: values.boolean("auto-replace")?,
+            auto_promote: values.boolean("auto-promote")?,
             wal_dir: values.path("wal-dir"),
             #[cfg(feature = "mutants")]
             mutant: values.get("mutant").to_owned(),
