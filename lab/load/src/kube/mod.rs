@@ -191,9 +191,7 @@ async fn create(
     let mut leases =
         resource(format!("{}leases/", plan.prefix), plan.nodes, LEASE_BYTES, plan.lease_rate(), false);
     let (mut sampled, mut reported) = (Instant::now(), Instant::now());
-    for (resource, name, count, bytes) in
-        [(&mut pods, "pods", plan.pods, plan.pod_bytes), (&mut leases, "leases", plan.nodes, LEASE_BYTES)]
-    {
+    for (resource, name, count) in [(&mut pods, "pods", plan.pods), (&mut leases, "leases", plan.nodes)] {
         let progress = |done| {
             if sampled.elapsed() >= SAMPLE_EVERY {
                 sampled = Instant::now();
@@ -204,7 +202,7 @@ async fn create(
                 say(&format!("created {done} of {count} {name}"));
             }
         };
-        let creating = resource.create(plan.endpoints[0], bytes, progress);
+        let creating = resource.create(plan.endpoints[0], progress);
         creating.await.with_context(|| format!("cannot create the {name}"))?;
     }
     costs::sample(pids, peaks);

@@ -28,10 +28,10 @@ const IN_FLIGHT_MAX: usize = 512;
 const TICK: Duration = Duration::from_micros(250);
 /// How long after the end updates may still start that were due before it.
 const LATE_MAX: Duration = Duration::from_secs(1);
-/// Transactions in flight while the objects are created, and the bytes of each.
-const CREATING: (usize, usize) = (16, 500_000);
+/// Objects that are being created at a time, each in its own transaction.
+const CREATING: usize = 64;
 /// Transactions that may be repeated meanwhile: a server whose disk is saturated times out.
-const RETRIES_MAX: usize = 100;
+const RETRIES_MAX: usize = 400;
 /// A prime above the number of objects, so that its multiples visit each of them once.
 const STRIDE: u64 = 2_654_435_761;
 
@@ -61,21 +61,21 @@ impl Resource {
     pub(super) async fn create(
         &mut self,
         endpoint: SocketAddr,
-        object_bytes: usize,
         mut created: impl FnMut(usize),
     ) -> Result<()> {
-        let (count, per) = (self.revisions.len(), (CREATING.1 / (object_bytes + 100)).clamp(1, 100));
+        let count = self.revisions.len();
         let mut connection = Connection::connect(endpoint).await?;
-        let mut batches = (0..count).step_by(per);
+        let mut ids = 0..count as u64;
         let (mut again, mut retries, mut done) = (Vec::new(), 0, 0);
         while done < count {
-            while connection.wire.under_way() < CREATING.0
+            while connection.wire.under_way() < CREATING
                 && connection.wire.has_room()
-                && let Some(first) = again.pop().or_else(|| batches.next())
+                && let Some(id) = again.pop().or_else(|| ids.next())
             {
-                let success = (first..count.min(first + per)).map(|id| self.put(id as u64, 0).0).collect();
+                // Without a compare, so that it can be repeated.
+                let success = vec![self.put(id, 0).0];
                 let ask = framed(Method::Txn, &pb::TxnRequest { success, ..Default::default() });
-                connection.wire.begin(&ask, first as u64, Wants::Answer);
+                connection.wire.begin(&ask, id, Wants::Answer);
             }
             let mut answers = Vec::new();
             let waiting = poll_fn(|context| {
@@ -83,16 +83,15 @@ impl Resource {
                 if answers.is_empty() { Poll::Pending } else { Poll::Ready(anyhow::Ok(())) }
             });
             tokio::time::timeout(DEADLINE, waiting).await.context("no response for a minute")??;
-            for (first, answer) in answers {
-                let ids = first as usize..count.min(first as usize + per);
+            for (id, answer) in answers {
                 match answer {
                     Ok(answer) => {
-                        done += ids.len();
-                        self.revisions[ids].fill(answer.header.map_or(0, |header| header.revision));
+                        done += 1;
+                        self.revisions[id as usize] = answer.header.map_or(0, |header| header.revision);
                     }
                     Err(why) if retries < RETRIES_MAX && why.contains("timed out") => {
                         retries += 1;
-                        again.push(ids.start);
+                        again.push(id);
                     }
                     Err(why) => bail!(why),
                 }
