@@ -14,7 +14,7 @@ use crate::op::{Alarm, AlarmAction, AlarmKind, ClientId, ClientRequest, MemberAt
 use crate::record::{KeyValue, take_slice, take_varint};
 use crate::txn_wire::{
     DELETE_RANGE, LIST_MAX, PUT, TXN, decode_delete, decode_put, decode_txn, encode_delete, encode_put,
-    encode_txn,
+    encode_txn, txn_size_hint,
 };
 
 // The tags of operations; the others are in `txn_wire`.
@@ -95,6 +95,7 @@ impl Wire for Op {
         match self {
             Op::Put(put) => PUT_HEAD_BYTES_MAX + put.key.len() + put.value.len(),
             Op::Signed(signed) => PUT_HEAD_BYTES_MAX + signed.caller.name.len() + signed.op.size_hint(),
+            Op::Txn(txn) => txn_size_hint(txn),
             _ => 0,
         }
     }

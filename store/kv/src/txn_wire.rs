@@ -132,6 +132,25 @@ fn decode_compare(from: &mut Reader) -> Result<Compare, WireError> {
     Ok(Compare { key, range_end, result, target })
 }
 
+/// About the size of an encoded transaction, and seldom less. A buffer that has to grow doubles, and the log would hold
+/// all of it.
+pub(crate) fn txn_size_hint(txn: &Txn) -> usize {
+    /// The tags, lengths and numbers of one element.
+    const FIELDS_BYTES: usize = 24;
+    let compares = txn.compare.iter().map(|compare| {
+        let value = if let CompareTarget::Value(value) = &compare.target { value.len() } else { 0 };
+        compare.key.len() + compare.range_end.len() + value
+    });
+    let ops = txn.success.iter().chain(&txn.failure).map(|op| match op {
+        TxnOp::Put(put) => put.key.len() + put.value.len(),
+        TxnOp::Range(range) => range.key.len() + range.range_end.len(),
+        TxnOp::DeleteRange(delete) => delete.key.len() + delete.range_end.len(),
+        TxnOp::Txn(inner) => txn_size_hint(inner),
+        TxnOp::Empty => 0,
+    });
+    compares.chain(ops).fold(FIELDS_BYTES, |sum, bytes| sum + FIELDS_BYTES + bytes)
+}
+
 pub(crate) fn encode_txn(txn: &Txn, out: &mut BytesMut) {
     put_u64(out, txn.compare.len() as u64);
     for compare in &txn.compare {
