@@ -31,7 +31,9 @@ pub mod wire;
 pub use awaiting::Awaiting;
 pub use command::{Batch, Command, CommandId, batch_bytes, empty_batch};
 pub use described::{Coordinator, Described, Order};
-pub use machine::{Audience, Frozen, Machine, MemorySnapshot, Merging, SnapshotRef, SnapshotSource, Tuning};
+pub use machine::{
+    Audience, Frozen, Machine, MemorySnapshot, Merging, ReadJob, SnapshotRef, SnapshotSource, Tuning,
+};
 pub use managed::{LeaseKeeper, Level, Managed, MemberAttributes, NodeCommand, Renewal};
 pub use members::{Change, ChangeError, Members};
 pub use mutants::{kebab, kebab_len};

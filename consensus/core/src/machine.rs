@@ -10,6 +10,9 @@ use crate::command::Command;
 use crate::stamp::Stamp;
 use crate::types::Index;
 
+/// Work that may wait for the disk, for a thread other than the replica's.
+pub type ReadJob<T = ()> = Box<dyn FnOnce() -> T + Send>;
+
 /// The replicated state machine: deterministic and infallible.
 ///
 /// The same commands in the same order give the same state on every replica, with or without a waiting client.
@@ -64,6 +67,12 @@ pub trait Machine {
         Ok(snapshot.clone())
     }
 
+    /// [`Machine::for_peer`] as a job. A machine that needs the disk for it does that work in the job.
+    fn for_peer_job(&self, snapshot: &SnapshotRef) -> ReadJob<io::Result<SnapshotRef>> {
+        let whole = self.for_peer(snapshot);
+        Box::new(|| whole)
+    }
+
     /// Goes back to an earlier state of this machine.
     ///
     /// # Errors
@@ -84,6 +93,12 @@ pub trait Tuning {
     /// These commands are likely to be applied next. A machine may prefetch the memory that they touch: loads overlap
     /// when they are issued together.
     fn expect(&mut self, commands: &[Command]);
+
+    /// This batch is applied next. If that would wait for the disk, returns the job that reads what it needs; the batch
+    /// is applied once the job has ended.
+    fn prefetch(&mut self, _batch: &[Command]) -> Option<ReadJob> {
+        None
+    }
 
     /// Whether a snapshot would free much disk space now, although few commands came since the last. True once for each
     /// such occasion.

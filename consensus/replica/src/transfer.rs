@@ -2,14 +2,18 @@
 //!
 //! The receiver reports the first byte that it is missing. After a timeout the sender resumes from there; after too
 //! many timeouts in a row it gives up and tells the protocol. A transfer that makes progress is never given up.
+//!
+//! Another thread opens the snapshot and reads its chunks, one at a time. No timeout runs while a transfer waits for that.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use synod_core::{Index, NodeId, SnapshotRef, Time};
+use bytes::Bytes;
+use synod_core::{Index, Machine, NodeId, Protocol, ReadJob, SnapshotRef, Time};
 
-use crate::world::{Chunk, Packet, TransferId};
+use crate::fetch::Fetch;
+use crate::world::{Chunk, Io, Packet, TransferId};
 
 /// The number of chunks in flight to one peer.
 pub(crate) const WINDOW_CHUNKS: u64 = 4;
@@ -33,13 +37,32 @@ impl Default for TransferLimits {
     }
 }
 
+/// What a transfer needs of its replica's world.
+pub(crate) enum Effect<M> {
+    Send(NodeId, Packet<M>),
+    Fetch(ReadJob),
+    /// The snapshot cannot be read; the transfer has failed.
+    Unreadable(io::Error),
+}
+
+impl<M> Effect<M> {
+    pub(crate) fn pass_to<P: Protocol<Message = M>, S: Machine>(self, io: &mut impl Io<P, S>) {
+        match self {
+            Effect::Send(to, packet) => io.send(to, packet),
+            Effect::Fetch(job) => io.fetch(job),
+            Effect::Unreadable(error) => io.note(format!("cannot send a snapshot: {error}")),
+        }
+    }
+}
+
 /// Outgoing transfers, at most one for each peer.
-#[derive(Debug)]
 pub(crate) struct Transfers<M> {
     limits: TransferLimits,
     outgoing: BTreeMap<NodeId, Outgoing<M>>,
     pauses: BTreeMap<NodeId, Pause>,
     next_id: TransferId,
+    /// The jobs that open the snapshots of new transfers.
+    jobs: Vec<ReadJob>,
 }
 
 /// A time in which a peer gets no other snapshot.
@@ -55,7 +78,11 @@ struct Pause {
 #[derive(Debug)]
 struct Outgoing<M> {
     id: TransferId,
+    /// The replica's own form of it, until `opening` has given the one for peers.
     snapshot: SnapshotRef,
+    opening: Option<Fetch<io::Result<SnapshotRef>>>,
+    /// The chunk that is being read, with its offset.
+    reading: Option<(u64, Fetch<io::Result<Bytes>>)>,
     message: M,
     /// The receiver has everything before this offset.
     held: u64,
@@ -75,7 +102,13 @@ struct Outgoing<M> {
 impl<M: Clone> Transfers<M> {
     /// `first_id` keeps the transfer IDs of two incarnations apart.
     pub(crate) fn new(limits: TransferLimits, first_id: TransferId) -> Self {
-        Transfers { limits, outgoing: BTreeMap::new(), pauses: BTreeMap::new(), next_id: first_id }
+        Transfers {
+            limits,
+            outgoing: BTreeMap::new(),
+            pauses: BTreeMap::new(),
+            next_id: first_id,
+            jobs: Vec::new(),
+        }
     }
 
     /// Starts a transfer, unless one to this peer is in progress or has just ended.
@@ -83,22 +116,26 @@ impl<M: Clone> Transfers<M> {
         &mut self,
         now: Time,
         to: NodeId,
-        snapshot: impl FnOnce() -> io::Result<SnapshotRef>,
+        own: &SnapshotRef,
+        for_peer: impl FnOnce() -> ReadJob<io::Result<SnapshotRef>>,
         message: M,
-    ) -> io::Result<()> {
+    ) {
         if self.outgoing.contains_key(&to) {
-            return Ok(());
+            return;
         }
         if let Some(pause) = self.pauses.get_mut(&to).filter(|pause| now < pause.until) {
             pause.has_failed = true;
-            return Ok(());
+            return;
         }
-        let snapshot = snapshot()?;
+        let (opening, job) = Fetch::of(for_peer());
+        self.jobs.push(job);
         let (id, patience) = (self.next_id, self.limits.patience);
         self.next_id = self.next_id.wrapping_add(1);
         let outgoing = Outgoing {
             id,
-            snapshot,
+            snapshot: own.clone(),
+            opening: Some(opening),
+            reading: None,
             message,
             held: 0,
             sent: 0,
@@ -111,7 +148,6 @@ impl<M: Clone> Transfers<M> {
             retries: 0,
         };
         self.outgoing.insert(to, outgoing);
-        Ok(())
     }
 
     /// The receivers, each with the position and the size of its snapshot.
@@ -165,10 +201,15 @@ impl<M: Clone> Transfers<M> {
     }
 
     /// Sends what the windows allow, and returns the peers whose transfers failed.
-    pub(crate) fn pump(&mut self, now: Time, mut send: impl FnMut(NodeId, Packet<M>)) -> Vec<NodeId> {
+    pub(crate) fn pump(&mut self, now: Time, mut emit: impl FnMut(Effect<M>)) -> Vec<NodeId> {
+        self.jobs.drain(..).map(Effect::Fetch).for_each(&mut emit);
         let (mut failed, chunk_bytes) = (Vec::new(), self.limits.chunk_bytes);
         self.outgoing.retain(|to, outgoing| {
-            let goes_on = outgoing.pump(now, *to, chunk_bytes, &mut send).is_ok();
+            let pumped = outgoing.pump(now, *to, chunk_bytes, &mut emit);
+            let goes_on = pumped.is_ok();
+            if let Err(GivenUp::Unreadable(error)) = pumped {
+                emit(Effect::Unreadable(error));
+            }
             failed.extend((!goes_on).then_some(*to));
             goes_on
         });
@@ -184,26 +225,52 @@ impl<M: Clone> Transfers<M> {
 
     pub(crate) fn deadline(&self) -> Option<Time> {
         let reports = self.pauses.values().filter(|pause| pause.has_failed).map(|pause| pause.until);
-        self.outgoing.values().map(|outgoing| outgoing.retry_at).chain(reports).min()
+        let sending = self.outgoing.values().filter(|outgoing| !outgoing.awaits_disk());
+        sending.map(|outgoing| outgoing.retry_at).chain(reports).min()
     }
 }
 
-/// The transfer failed: the snapshot is unreadable, or the peer does not answer.
-struct GivenUp;
+/// Why a transfer failed.
+enum GivenUp {
+    Unreadable(io::Error),
+    NoAnswer,
+}
 
 impl<M: Clone> Outgoing<M> {
+    fn awaits_disk(&self) -> bool {
+        self.opening.is_some() || self.reading.is_some()
+    }
+
+    /// The chunk at `sent`; `None` while it is being read.
+    fn next_chunk(&mut self, bytes: usize, emit: &mut impl FnMut(Effect<M>)) -> Option<io::Result<Bytes>> {
+        let (_, read) = self.reading.get_or_insert_with(|| {
+            let (snapshot, offset) = (self.snapshot.clone(), self.sent);
+            let (read, job) = Fetch::of(move || snapshot.read(offset, bytes));
+            emit(Effect::Fetch(job));
+            (offset, read)
+        });
+        read.take().inspect(|_| self.reading = None)
+    }
+
     fn pump(
         &mut self,
         now: Time,
         to: NodeId,
         chunk_bytes: usize,
-        send: &mut impl FnMut(NodeId, Packet<M>),
+        emit: &mut impl FnMut(Effect<M>),
     ) -> Result<(), GivenUp> {
         let chunk = chunk_bytes as u64;
+        if self.awaits_disk() {
+            self.retry_at = now + self.patience;
+        }
+        if let Some(opening) = &self.opening {
+            let Some(opened) = opening.take() else { return Ok(()) };
+            (self.snapshot, self.opening) = (opened.map_err(GivenUp::Unreadable)?, None);
+        }
         if now >= self.retry_at {
             self.retries += 1;
             if self.retries > RETRIES_MAX {
-                return Err(GivenUp);
+                return Err(GivenUp::NoAnswer);
             }
             self.retry_at = now + self.patience;
             self.sent = self.held;
@@ -215,11 +282,14 @@ impl<M: Clone> Outgoing<M> {
         }
         // The link may only be slow, so a retry adds as little as possible to its queue.
         let window = if self.retries > 0 { chunk } else { WINDOW_CHUNKS * chunk };
+        // The receiver has reported another offset meanwhile.
+        self.reading.take_if(|(offset, _)| *offset != self.sent || self.sent >= self.held + window);
         let first = self.sent == 0 && self.held == 0;
         while self.sent < self.snapshot.bytes && self.sent < self.held + window
             || first && self.snapshot.bytes == 0 && self.summed == 0
         {
-            let data = self.snapshot.read(self.sent, chunk_bytes).map_err(|_| GivenUp)?;
+            let Some(data) = self.next_chunk(chunk_bytes, emit) else { break };
+            let data = data.map_err(GivenUp::Unreadable)?;
             let after = self.sent + data.len() as u64;
             if self.summed == self.sent {
                 self.sum = crc32c::crc32c_append(self.sum, &data);
@@ -227,7 +297,10 @@ impl<M: Clone> Outgoing<M> {
             }
             let end = (after == self.snapshot.bytes).then(|| (self.sum, self.message.clone()));
             let (transfer, at, total) = (self.id, self.snapshot.at, self.snapshot.bytes);
-            send(to, Packet::Chunk(Chunk { transfer, at, total, offset: self.sent, data, end }));
+            emit(Effect::Send(
+                to,
+                Packet::Chunk(Chunk { transfer, at, total, offset: self.sent, data, end }),
+            ));
             self.sent = after;
             if self.snapshot.bytes == 0 {
                 break;
@@ -248,16 +321,17 @@ mod tests {
     }
 
     fn start(transfers: &mut Transfers<()>, now: Time) {
-        let snapshot = || Ok(SnapshotRef::in_memory(Index(9), vec![0; 100].into()));
-        transfers.start(now, PEER, snapshot, ()).expect("it is in memory");
+        let own = SnapshotRef::in_memory(Index(9), vec![0; 100].into());
+        transfers.start(now, PEER, &own.clone(), || Box::new(|| Ok(own)), ());
     }
 
     /// The IDs and offsets of the chunks that are sent, and whether a failure is reported.
     fn pump(transfers: &mut Transfers<()>, now: Time) -> (Vec<(TransferId, u64)>, bool) {
         let mut sent = Vec::new();
-        let failed = transfers.pump(now, |_, packet| match packet {
-            Packet::Chunk(chunk) => sent.push((chunk.transfer, chunk.offset)),
-            other => panic!("{other:?}"),
+        let failed = transfers.pump(now, |effect| match effect {
+            Effect::Send(_, Packet::Chunk(chunk)) => sent.push((chunk.transfer, chunk.offset)),
+            Effect::Fetch(job) => job(),
+            _ => panic!("an unexpected effect"),
         });
         (sent, failed == [PEER])
     }
@@ -280,6 +354,28 @@ mod tests {
         }
         assert_eq!(starts, [0, 1, 3, 7, 15, 23]);
         assert_eq!((pump(&mut transfers, at(30)).1, pump(&mut transfers, at(31)).1), (false, true));
+    }
+
+    /// While reads take a minute each, nothing times out; a chunk that the receiver has meanwhile is not sent.
+    #[test]
+    fn a_slow_disk_is_waited_for() {
+        let (mut transfers, mut jobs, mut sent) = (transfers(), Vec::new(), Vec::new());
+        start(&mut transfers, at(0));
+        for second in 0..250 {
+            if second == 150 {
+                transfers.on_held(at(second), PEER, 0, 50);
+            }
+            let failed = transfers.pump(at(second), |effect| match effect {
+                Effect::Send(_, Packet::Chunk(chunk)) => sent.push(chunk.offset),
+                Effect::Fetch(job) => jobs.push(job),
+                _ => panic!("an unexpected effect"),
+            });
+            assert_eq!((failed, transfers.deadline()), (Vec::new(), None));
+            if second % 60 == 59 {
+                jobs.drain(..).for_each(|job| job());
+            }
+        }
+        assert_eq!(sent, [0, 50, 51]);
     }
 
     /// On a link where a chunk takes three seconds, the transfer completes, and few chunks are sent twice.

@@ -3,7 +3,8 @@
 use bytes::{Bytes, BytesMut};
 use synod_core::wire::Reader;
 use synod_core::{
-    CommandId, Index, Lsn, Machine, Members, NodeId, Protocol, ReadId, Refusal, SnapshotRef, Wire, WireError,
+    CommandId, Index, Lsn, Machine, Members, NodeId, Protocol, ReadId, ReadJob, Refusal, SnapshotRef, Wire,
+    WireError,
 };
 
 /// The environment of a replica: its clients, and its disk and network.
@@ -94,6 +95,12 @@ pub trait Io<P: Protocol, M: Machine> {
 
     /// A message from the protocol for the operator's log.
     fn note(&mut self, _text: String) {}
+
+    /// Runs a job that may wait for the disk, and then calls [`Replica::flush`](crate::Replica::flush). By default it
+    /// runs at once, as suits a disk in memory.
+    fn fetch(&mut self, job: ReadJob) {
+        job();
+    }
 
     /// Writes a snapshot in the background, then calls [`Replica::saved`](crate::Replica::saved) or
     /// [`Replica::save_failed`](crate::Replica::save_failed).

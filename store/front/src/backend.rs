@@ -24,7 +24,7 @@ use synod_api::Method;
 use synod_core::{NodeId, Role};
 use synod_kv::Store;
 use synod_kv::op::{Op, Reply};
-use synod_kv::watch::StreamId;
+use synod_kv::watch::{Hub, StreamId};
 pub use synod_node::MemberChange;
 use tokio::sync::{oneshot, watch};
 
@@ -70,6 +70,21 @@ impl Drop for HubStream {
     fn drop(&mut self) {
         self.store.write().hub().close_stream(self.id);
     }
+}
+
+/// Whether the next message of a stream waits for values on disk, so that the stream must not be polled yet. Another
+/// thread reads them then, and wakes the stream.
+pub fn awaits_values(hub: &mut Hub, stream: StreamId, wakers: &Arc<WatchWakers>) -> bool {
+    let Some(batches) = hub.take_unread(stream) else { return false };
+    if !batches.is_empty() {
+        let wakers = wakers.clone();
+        drop(run_reading(move || {
+            // The hub reports a failure when the stream is polled.
+            batches.iter().for_each(|batch| drop(batch.read()));
+            wakers.wake([stream]);
+        }));
+    }
+    true
 }
 
 /// The replica as the services see it.
@@ -131,6 +146,11 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Has the coordinator check and make a membership change, and waits until it is in force there.
     fn change_members(&self, change: MemberChange) -> impl Future<Output = Result<(), Failure>> + Send;
+
+    /// One line about the continuous backup, if there is one.
+    fn backup_status(&self) -> Option<String> {
+        None
+    }
 
     /// Whether this member's disk has stopped completing writes.
     fn is_disk_stalled(&self) -> bool {

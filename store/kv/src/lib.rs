@@ -10,7 +10,7 @@
 //! - [`once`]: exactly-once requests of clients that trust no single replica
 //! - [`store`]: the state machine, also without a total order; [`snapshot`]: the encoding of its state
 //! - [`history`]: export and import, version by version
-//! - [`range`], [`hash`], [`usage`]: reading a [`view::View`]; `txn`: writing
+//! - [`range`], [`hash`], [`usage`]: reading a [`view::View`]; `txn`, `compare`: writing
 //! - [`auth`]: users, roles and authorisation
 //! - [`lease`] and [`lessor`]: the replicated part of leases, and their expiry on the leader
 //! - [`watch`]: the watch hub
@@ -18,11 +18,13 @@
 //! - `marks`: which of two writes wins where there is no total order
 //! - `mvcc`, `index` (`leaf`, `slot`), `arena`, `version`, [`record`]: versions, their index and their storage;
 //!   `scrub`: freeing memory after compaction
-//! - [`values`]: long values, in files; [`holes`]: replies that wait for them; [`linked`]: snapshots that name them
+//! - [`values`]: long values, in files; [`operands`], [`holes`]: writes and replies that wait for them;
+//!   [`linked`]: snapshots that name them
 
 mod arena;
 pub mod auth;
 mod by_value;
+mod compare;
 mod crc;
 mod deletion;
 pub mod error;
@@ -46,6 +48,7 @@ mod mvcc;
 pub mod once;
 pub mod op;
 mod op_wire;
+pub mod operands;
 pub mod pairs;
 pub mod range;
 pub mod record;

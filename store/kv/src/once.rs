@@ -38,7 +38,7 @@ pub struct Answered {
     pub client: ClientId,
     /// The request's number.
     pub number: u64,
-    /// The reply, equal on all correct replicas.
+    /// The reply, equal on all correct replicas once it is [read](crate::op::OpReply::read).
     pub reply: Reply,
 }
 

@@ -50,6 +50,15 @@ impl View {
         self.range_reply(request, revision, self.revision, true)
     }
 
+    /// As [`View::range`], but leaves values on disk to [`KvList::read`](crate::record::KvList::read). Only a sort by value
+    /// may wait for the disk.
+    ///
+    /// # Errors
+    /// As [`View::range`].
+    pub fn range_unread(&self, request: &RangeRequest) -> Result<RangeReply, OpError> {
+        self.range_reply(request, self.resolve(request.revision)?, self.revision, false)
+    }
+
     /// Reads a range, and appends its pairs to `out` as field 2 of a RangeResponse.
     ///
     /// # Errors

@@ -190,12 +190,16 @@ impl KvList {
     }
 
     /// Whether [`KvList::read`] has work to do.
-    pub(crate) fn is_unread(&self) -> bool {
+    #[must_use]
+    pub fn is_unread(&self) -> bool {
         self.deferred.is_some() || !self.holes.is_empty()
     }
 
     /// Completes the list; may wait for the disk.
-    pub(crate) fn read(&mut self) -> Result<(), OpError> {
+    ///
+    /// # Errors
+    /// [`OpError::Unreadable`].
+    pub fn read(&mut self) -> Result<(), OpError> {
         if let Some(deferred) = self.deferred.take() {
             *self = KvList::clone(&deferred);
         }

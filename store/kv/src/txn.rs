@@ -6,10 +6,8 @@
 //! every replica decides alike, with or without a client that waits. Replicas without one skip the
 //! transaction's reads.
 //!
-//! Only two things wait for the disk here, both before the first write: a compare of a long value, and a put that keeps
-//! one. Replies do not: see `unread`.
+//! Long values that are compared or kept were read ahead (`operands`); those of replies are read later (`unread`).
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -17,16 +15,17 @@ use synod_core::Audience;
 use synod_values::Reader;
 
 use crate::arena::{At, Record, Rev};
+use crate::compare::all_hold;
 use crate::error::OpError;
 use crate::holes::Copier;
 use crate::interval::Interval;
-use crate::leaf::Leaf;
 use crate::lease::Leases;
 use crate::mvcc::{Change, Mvcc};
 use crate::op::{
-    Compare, CompareResult, CompareTarget, DeleteRange, DeleteReply, Put, PutReply, RangeRequest, Txn, TxnOp,
-    TxnOpReply, TxnReply, Unread,
+    CompareTarget, DeleteRange, DeleteReply, Put, PutReply, RangeRequest, Txn, TxnOp, TxnOpReply, TxnReply,
+    Unread,
 };
+use crate::operands::Prefetched;
 use crate::record::{KeyValue, KvList, put_varint};
 use crate::view::{NO_END, View};
 use crate::weight::Weight;
@@ -78,47 +77,53 @@ impl Txn {
 pub(crate) struct Path(Vec<bool>);
 
 /// Decides the branches of a transaction.
-pub(crate) fn decide(view: &View, txn: &Txn) -> Result<Path, OpError> {
-    fn walk(view: &View, txn: &Txn, path: &mut Path) -> Result<(), OpError> {
-        let holds = all_hold(view, &txn.compare)?;
+pub(crate) fn decide(view: &View, values: &Prefetched, txn: &Txn) -> Result<Path, OpError> {
+    fn walk(view: &View, values: &Prefetched, txn: &Txn, path: &mut Path) -> Result<(), OpError> {
+        let holds = all_hold(view, values, &txn.compare)?;
         path.0.push(holds);
         for op in txn.branch(holds) {
             if let TxnOp::Txn(inner) = op {
-                walk(view, inner, path)?;
+                walk(view, values, inner, path)?;
             }
         }
         Ok(())
     }
     let mut path = Path::default();
-    walk(view, txn, &mut path)?;
+    walk(view, values, txn, &mut path)?;
     Ok(path)
 }
 
 /// The values that the puts on a checked path keep (`ignore_value`), in execution order.
-pub(crate) fn kept_values(view: &View, txn: &Txn, path: &Path) -> Result<Vec<Bytes>, OpError> {
+pub(crate) fn kept_values(
+    view: &View,
+    values: &Prefetched,
+    txn: &Txn,
+    path: &Path,
+) -> Result<Vec<Bytes>, OpError> {
     fn walk(
         view: &View,
+        values: &Prefetched,
         txn: &Txn,
         branches: &mut impl Iterator<Item = bool>,
         kept: &mut Vec<Bytes>,
     ) -> Result<(), OpError> {
         for op in txn.branch(branches.next().unwrap_or(false)) {
             match op {
-                TxnOp::Put(put) => kept.extend(kept_value(view, put)?),
-                TxnOp::Txn(inner) => walk(view, inner, branches, kept)?,
+                TxnOp::Put(put) => kept.extend(kept_value(view, values, put)?),
+                TxnOp::Txn(inner) => walk(view, values, inner, branches, kept)?,
                 _ => {}
             }
         }
         Ok(())
     }
     let mut kept = Vec::new();
-    walk(view, txn, &mut path.0.iter().copied(), &mut kept)?;
+    walk(view, values, txn, &mut path.0.iter().copied(), &mut kept)?;
     Ok(kept)
 }
 
 /// The value that a checked put keeps, if it does.
-pub(crate) fn kept_value(view: &View, put: &Put) -> Result<Option<Bytes>, OpError> {
-    let value = |before: Record<'_>| view.arena.with_value(&before, Bytes::copy_from_slice);
+pub(crate) fn kept_value(view: &View, values: &Prefetched, put: &Put) -> Result<Option<Bytes>, OpError> {
+    let value = |before: Record<'_>| values.value(view, &before);
     put.flags.ignore_value.then(|| view.live(&put.key).map_or(Ok(Bytes::new()), value)).transpose()
 }
 
@@ -126,74 +131,6 @@ impl Txn {
     fn branch(&self, holds: bool) -> &[TxnOp] {
         if holds { &self.success } else { &self.failure }
     }
-}
-
-fn all_hold(view: &View, compares: &[Compare]) -> Result<bool, OpError> {
-    for compare in compares {
-        if !compare_holds(view, compare)? {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
-fn compare_holds(view: &View, compare: &Compare) -> Result<bool, OpError> {
-    if compare.range_end.is_empty() {
-        return satisfies(view, compare, view.live(&compare.key));
-    }
-    let mut any = false;
-    for at in view.live_sample(&compare.key, &compare.range_end, |leaf| leaf_satisfies(compare, leaf)) {
-        any = true;
-        if !satisfies(view, compare, Some(view.arena.record(at)))? {
-            return Ok(false);
-        }
-    }
-    // A compare of an empty interval is evaluated as for a missing key.
-    Ok(any || satisfies(view, compare, None)?)
-}
-
-/// Whether the leaf's summary shows that all its keys satisfy a compare. So the usual guards of a large deletion, such
-/// as "nothing was modified since", need not read every key.
-fn leaf_satisfies(compare: &Compare, leaf: &Leaf) -> bool {
-    let (lowest, highest, given) = match compare.target {
-        CompareTarget::Create(given) | CompareTarget::Mod(given) => (1, leaf.newest, given),
-        CompareTarget::Version(given) => (1, i64::MAX, given),
-        CompareTarget::Lease(given) if leaf.lease != 0 => (leaf.lease, leaf.lease, given),
-        CompareTarget::Lease(_) | CompareTarget::Value(_) => return false,
-    };
-    match compare.result {
-        CompareResult::Equal => lowest == given && highest == given,
-        CompareResult::NotEqual => given < lowest || highest < given,
-        CompareResult::Greater => lowest > given,
-        CompareResult::Less => highest < given,
-        CompareResult::Unknown => true,
-    }
-}
-
-fn satisfies(view: &View, compare: &Compare, record: Option<Record<'_>>) -> Result<bool, OpError> {
-    let pair = record.map(|record| record.stored()).unwrap_or_default();
-    let is_equality = matches!(compare.result, CompareResult::Equal | CompareResult::NotEqual);
-    let order = match &compare.target {
-        CompareTarget::Version(given) => pair.version.cmp(given),
-        CompareTarget::Create(given) => pair.create.cmp(given),
-        CompareTarget::Mod(given) => pair.modified.cmp(given),
-        CompareTarget::Lease(given) => pair.lease.cmp(given),
-        CompareTarget::Value(given) => match record {
-            None => return Ok(false),
-            // Another checksum means another value, which need not be read.
-            Some(record) if is_equality && record.inline().is_none() && !record.has_value(given) => {
-                Ordering::Less
-            }
-            Some(record) => view.arena.with_value(&record, |value| value.cmp(given))?,
-        },
-    };
-    Ok(match compare.result {
-        CompareResult::Equal => order == Ordering::Equal,
-        CompareResult::NotEqual => order != Ordering::Equal,
-        CompareResult::Greater => order == Ordering::Greater,
-        CompareResult::Less => order == Ordering::Less,
-        CompareResult::Unknown => true,
-    })
 }
 
 /// Checks a single put: first the lease, then the key.
@@ -525,7 +462,7 @@ impl View {
     }
 
     fn read_branch(&self, txn: &Txn, waits: bool) -> Result<TxnReply, OpError> {
-        let holds = all_hold(self, &txn.compare)?;
+        let holds = all_hold(self, Prefetched::NONE, &txn.compare)?;
         let mut responses = Vec::new();
         for op in txn.branch(holds) {
             let TxnOp::Range(range) = op else { return Err(OpError::Malformed) };

@@ -55,6 +55,8 @@ pub(crate) fn open<P: Served>(
     // Where peers may lie, members compare their snapshots byte for byte.
     let (cache_bytes, are_linked) = (settings.upkeep.cache_bytes, P::PEERS_ARE_HONEST);
     let disk = Arc::new(disk);
+    #[cfg(test)]
+    let disk = crate::cold_reads::gated(disk);
     let files = Files::open(disk.clone(), Options { cache_bytes, are_linked, ..Options::default() })
         .map_err(unreadable)?;
     let ahead = |snapshot: &SnapshotFile| decoding.begin(snapshot.to_ref(), Some(files.clone()));

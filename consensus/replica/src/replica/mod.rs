@@ -1,5 +1,6 @@
 //! One replica: a protocol and a machine, and the order in which effects leave.
 
+mod prefetch;
 mod snapshots;
 mod special;
 
@@ -12,6 +13,7 @@ use synod_core::{
     batch_bytes, empty_batch,
 };
 
+use self::prefetch::Prefetch;
 use self::snapshots::Snapshots;
 use crate::compaction::CompactionPolicy;
 use crate::halt::Halt;
@@ -85,6 +87,7 @@ pub struct Replica<P: Protocol, M: Machine> {
     pending_as_leader: Vec<Command>,
     reads: Reads,
     backlog: VecDeque<Delivery>,
+    prefetch: Option<Prefetch>,
     applied: Index,
     opener: Opener,
     /// True until the first flush.
@@ -131,6 +134,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             pending_as_leader: Vec::new(),
             reads: Reads::default(),
             backlog: VecDeque::new(),
+            prefetch: None,
             applied,
             history,
             opener: Opener::new(),
@@ -222,7 +226,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// When [`Replica::tick`] and [`Replica::flush`] are due at the latest.
     pub fn deadline(&self) -> Option<Time> {
         let waits = !self.pending.is_empty() || !self.pending_as_leader.is_empty();
-        if !self.backlog.is_empty() && !self.is_merge_waiting() || waits {
+        if !self.backlog.is_empty() && !self.is_merge_waiting() && self.prefetch.is_none() || waits {
             return Some(Time::ZERO);
         }
         [self.protocol.deadline(), self.snapshots.deadline(), self.opener.deadline()]
@@ -239,7 +243,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// Whether so much waits for the disk that the replica accepts nothing new.
     pub fn is_saturated(&self) -> bool {
-        self.unsynced.bytes() > self.limits.unsynced_bytes_max && !Mutant::QueuesForTheDisk.is_on()
+        let queued = self.prefetch.as_ref().map_or(0, |prefetch| prefetch.queued_bytes);
+        self.unsynced.bytes() + queued > self.limits.unsynced_bytes_max && !Mutant::QueuesForTheDisk.is_on()
+            || self.prefetch.as_ref().is_some_and(|prefetch| prefetch.is_overdue)
     }
 
     /// Counts memory that stays in use until everything written so far is durable.
@@ -412,8 +418,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                     }
                 }
                 Patience::Snapshot => {
-                    let sent = self.snapshots.send(now, to, message, &self.machine);
-                    if !sent.inspect_err(|error| world.io().note(error.clone())).unwrap_or(false) {
+                    if !self.snapshots.send(now, to, message, &self.machine) {
                         undeliverable.push(to);
                     }
                 }
@@ -429,11 +434,14 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         for (to, packet) in self.snapshots.packets.drain(..) {
             world.io().send(to, packet);
         }
-        undeliverable.extend(self.snapshots.transfers.pump(now, |to, packet| world.io().send(to, packet)));
+        undeliverable.extend(self.snapshots.transfers.pump(now, |effect| effect.pass_to(world.io())));
         world.io().dispatch();
         self.retain_for_peers(now);
         for peer in undeliverable {
             self.protocol.step(now, Input::TransferFailed(peer), &mut self.out);
+        }
+        if let Some(prefetch) = &mut self.prefetch {
+            prefetch.count(&self.out.deliveries);
         }
         self.backlog.extend(self.out.deliveries.drain(..));
         self.snapshots.is_wanted |= std::mem::take(&mut self.out.snapshot_wanted);
@@ -469,6 +477,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let is_new = std::mem::take(&mut self.is_new);
         let mut budget = if is_new && !P::HAS_ONE_ORDER { usize::MAX } else { self.limits.applies_max };
         while budget > 0
+            && self.prefetch_next(now, world)
             && let Some(delivery) = self.backlog.pop_front()
         {
             match delivery {

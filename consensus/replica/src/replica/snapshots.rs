@@ -83,10 +83,10 @@ impl<P: Protocol> Snapshots<P> {
         to: NodeId,
         message: P::Message,
         machine: &impl Machine,
-    ) -> Result<bool, String> {
-        let Some(newest) = &self.newest else { return Ok(false) };
-        let started = self.transfers.start(now, to, || machine.for_peer(newest), message);
-        started.map(|()| true).map_err(|error| format!("cannot send a snapshot: {error}"))
+    ) -> bool {
+        let Some(newest) = &self.newest else { return false };
+        self.transfers.start(now, to, newest, || machine.for_peer_job(newest), message);
+        true
     }
 
     /// When the next retry is due.

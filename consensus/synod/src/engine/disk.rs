@@ -193,7 +193,7 @@ impl<R, F> Drop for DiskThreads<R, F> {
 }
 
 /// Runs a thread's work; a panic stops the member instead of blocking it forever.
-fn guarded<W>(inbox: Arc<Inbox<W>>, work: impl FnOnce()) -> impl FnOnce() {
+pub(super) fn guarded<W>(inbox: Arc<Inbox<W>>, work: impl FnOnce()) -> impl FnOnce() {
     move || {
         if std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).is_err() {
             let _ = inbox.push(Event::DiskFailed("its thread panicked".to_owned()));

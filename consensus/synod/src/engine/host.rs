@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use synod_core::{Index, Lsn, Machine, NodeId, Protocol, SnapshotRef, Wire};
+use synod_core::{Index, Lsn, Machine, NodeId, Protocol, ReadJob, SnapshotRef, Wire};
 use synod_net::{Address, Channel, Transport};
 use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report};
 use synod_replica::{Io, Packet, Piece};
 
 use super::Service;
-use super::disk::DiskThreads;
+use super::disk::{DiskThreads, guarded};
 use super::handle::Shared;
-use super::inbox::Answer;
+use super::inbox::{Answer, Event};
 
 type Frozen<S> = <<S as Service>::Machine as Machine>::Frozen;
 
@@ -152,6 +152,15 @@ impl<P: Protocol, S: Service> Io<P, S::Machine> for EngineHost<P, S> {
 
     fn note(&mut self, text: String) {
         tracing::warn!("{text}");
+    }
+
+    fn fetch(&mut self, job: ReadJob) {
+        let inbox = self.shared.inbox.clone();
+        tokio::task::spawn_blocking(guarded(inbox.clone(), move || {
+            job();
+            // The node may have ended.
+            let _ = inbox.push(Event::Wake);
+        }));
     }
 
     fn save(&mut self, at: Index, frozen: Frozen<S>) {

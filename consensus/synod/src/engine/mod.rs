@@ -20,7 +20,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use synod_core::{Frozen, LeaseKeeper, Machine, Managed, Merging, Tuning};
+pub use synod_core::{Frozen, LeaseKeeper, Machine, Managed, Merging, ReadJob, Tuning};
 use synod_core::{Index, Protocol, Recovered, Time, Wire, WireError};
 use synod_net::{Answering, FRAME_BYTES_MAX, Identity, PeerListener};
 pub use synod_node::{

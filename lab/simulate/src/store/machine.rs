@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::{
-    Audience, Command, Index, Level, Machine, Merging, Order, SnapshotRef, Stamp, Tuning, Vector,
+    Audience, Command, Index, Level, Machine, Merging, Order, ReadJob, SnapshotRef, Stamp, Tuning, Vector,
 };
 use synod_kv::op::RangeRequest;
 use synod_kv::snapshot::FrozenStore;
@@ -158,6 +158,10 @@ impl Machine for SimulatedStore {
 impl Tuning for SimulatedStore {
     fn expect(&mut self, commands: &[Command]) {
         self.store.expect(commands);
+    }
+
+    fn prefetch(&mut self, batch: &[Command]) -> Option<ReadJob> {
+        self.store.prefetch(batch)
     }
 
     fn wants_snapshot(&mut self) -> bool {

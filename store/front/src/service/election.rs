@@ -7,13 +7,14 @@ use synod_api::mvccpb::KeyValue;
 use synod_api::mvccpb::event::EventType;
 use synod_api::v3electionpb as pb;
 use synod_kv::op::{Op, OpReply, Put, PutFlags};
-use synod_kv::view::View;
+use synod_kv::record::KvList;
 use synod_kv::watch::{WatchOutput, WatchRequest};
 
 use super::caller::Requester;
 use super::queue::{self, KeyQueue};
 use super::{Service, decode};
 use crate::backend::Backend;
+use crate::background::{failed, run_reading};
 use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
 use crate::call::stream::{Inbox, Outbox};
@@ -81,9 +82,9 @@ impl<B: Backend> Service<B> {
         let (leader, revision) = {
             let (store, queue) = (self.backend.store().read(), KeyQueue::of(&request.name));
             who.check(&store, |auth, caller| auth.read(caller, &queue.front()))?;
-            (oldest(store.view(), &queue), store.revision())
+            (store.view().range_unread(&queue.front())?, store.revision())
         };
-        let kv = Some(leader.ok_or_else(status::nobody_elected)?);
+        let kv = Some(first_of(leader.kvs).await?.ok_or_else(status::nobody_elected)?);
         Ok(Payload::encode(&pb::LeaderResponse { header: Some(self.header(revision).message()), kv }))
     }
 
@@ -141,14 +142,17 @@ impl<B: Backend> Service<B> {
     async fn current_leader(&self, who: &Requester, queue: &KeyQueue) -> Result<Seen, Status> {
         loop {
             let listening = self.listen();
-            {
+            let oldest = {
                 let mut store = self.backend.store().write();
                 who.check(&store, |auth, caller| auth.read(caller, &queue.front()))?;
-                let revision = store.revision();
-                if let Some(kv) = oldest(store.view(), queue) {
-                    return Ok(Seen { revision, kv, next: revision + 1 });
+                let oldest = store.view().range_unread(&queue.front())?;
+                if oldest.count == 0 {
+                    store.hub().create_for(who.owner().as_ref(), listening.stream, &queue.arrivals());
                 }
-                store.hub().create_for(who.owner().as_ref(), listening.stream, &queue.arrivals());
+                oldest
+            };
+            if let Some(kv) = first_of(oldest.kvs).await? {
+                return Ok(Seen { revision: oldest.revision, kv, next: oldest.revision + 1 });
             }
             let WatchOutput::Events { batches, .. } = listening.next().await else { continue };
             for batch in batches {
@@ -175,8 +179,10 @@ fn watch_of(key: Bytes) -> WatchRequest {
     WatchRequest { key, ..WatchRequest::default() }
 }
 
-fn oldest(view: &View, queue: &KeyQueue) -> Option<KeyValue> {
-    let found = view.range(&queue.front()).ok()?;
-    let pair = found.kvs.encoded().next()?;
-    KeyValue::decode(pair).ok()
+/// The first pair of a list; another thread reads its value if that is cold.
+async fn first_of(mut pairs: KvList) -> Result<Option<KeyValue>, Status> {
+    if pairs.is_unread() {
+        pairs = run_reading(move || pairs.read().map(|()| pairs)).await.map_err(failed)??;
+    }
+    Ok(pairs.encoded().next().and_then(|pair| KeyValue::decode(pair).ok()))
 }

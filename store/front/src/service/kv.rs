@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use synod_api::etcdserverpb as pb;
 use synod_core::Role;
 use synod_kv::op::{DeleteRange, Op, OpReply, RangeRequest, Txn, TxnOp};
+use synod_kv::operands::Operands;
 use synod_kv::range::{RangeCursor, StreamPace};
 use synod_kv::view::View;
 use synod_kv::{OpError, Store};
@@ -304,8 +305,19 @@ impl<B: Backend> Service<B> {
         Ok(txn)
     }
 
+    /// The stored values that a write compares or keeps, if they are cold.
+    pub(super) fn cold_operands(&self, op: &Op) -> Option<Operands> {
+        Operands::of(op).filter(|operands| operands.are_cold(self.backend.store().read().view()))
+    }
+
     /// Proposes a checked put, deletion or transaction, and returns its response.
     pub(super) async fn write(&self, who: &Requester, op: Op) -> Result<Payload, Status> {
+        // Once it is in the log, later writes wait for it.
+        if let Some(operands) = self.cold_operands(&op) {
+            self.judge(who, &op).await?;
+            let view = self.backend.store().write().freeze_view();
+            run_reading(move || operands.warm(&view)).await.map_err(failed)??;
+        }
         let mut room = None;
         if needs_room(&op) {
             self.judge(who, &op).await?;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use synod_api::health::{HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus};
 use synod_core::Role;
-use synod_kv::op::{AlarmKind, RangeRequest};
+use synod_kv::op::{AlarmKind, Content, RangeRequest};
 
 use super::{Service, decode};
 use crate::backend::Backend;
@@ -104,7 +104,11 @@ impl<B: Backend> Service<B> {
 
     /// Reads a key of the local store; it need not exist.
     fn read_here(&self) -> Result<(), Status> {
-        let range = RangeRequest { key: Bytes::from_static(b"health"), ..RangeRequest::default() };
+        let range = RangeRequest {
+            key: Bytes::from_static(b"health"),
+            content: Content::KeysOnly,
+            ..RangeRequest::default()
+        };
         self.backend.store().read().range(&range)?;
         Ok(())
     }

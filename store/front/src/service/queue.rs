@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 
 use super::Service;
 use super::caller::Requester;
-use crate::backend::{Backend, HubStream};
+use crate::backend::{Backend, HubStream, awaits_values};
 use crate::call::metadata::Metadata;
 use crate::call::wakers::WatchWaker;
 use crate::contract::{Call, Level};
@@ -173,7 +173,8 @@ impl<B: Backend> Listening<'_, B> {
         loop {
             let (output, lagging) = {
                 let mut store = self.service.backend.store().write();
-                let output = store.hub().poll(self.stream);
+                let waits = awaits_values(store.hub(), self.stream, self.service.backend.wakers());
+                let output = if waits { None } else { store.hub().poll(self.stream) };
                 (output, store.hub().is_lagging())
             };
             if lagging {

@@ -169,7 +169,7 @@ impl<B: Backend> Service<B> {
             },
         };
         Ok(match () {
-            () if needs_room(&op) => None,
+            () if needs_room(&op) || self.cold_operands(&op).is_some() => None,
             () if !who.is_known() => Some(Plan::Write(op, None)),
             // A refusal is final only after a fence.
             () => self.signed(&who, &op).ok().map(|signed| Plan::Write(signed, Some(Box::new((who, op))))),

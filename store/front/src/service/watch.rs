@@ -16,8 +16,7 @@ use synod_kv::watch::{
 
 use super::caller::Requester;
 use super::{Service, decode};
-use crate::backend::{Backend, HubStream};
-use crate::background::run_reading;
+use crate::backend::{Backend, HubStream, awaits_values};
 use crate::call::metadata::Metadata;
 use crate::call::payload::{Framed, Payload};
 use crate::call::stream::{Inbox, Outbox, poll_once};
@@ -138,10 +137,10 @@ impl<B: Backend> Service<B> {
         let mut bytes = 0;
         let mut store = self.backend.store().write();
         let hub = store.hub();
-        let mut unread = None;
+        let mut waits = false;
         while taken.len() < TAKEN_MAX && bytes < TAKEN_BYTES {
-            unread = hub.take_unread(stream);
-            if unread.is_some() {
+            waits = awaits_values(hub, stream, self.backend.wakers());
+            if waits {
                 break;
             }
             let Some(output) = hub.poll(stream) else { break };
@@ -150,16 +149,8 @@ impl<B: Backend> Service<B> {
             }
             taken.push(output);
         }
-        let (more, lagging) = (unread.is_none() && hub.has_more(stream), hub.is_lagging());
+        let (more, lagging) = (!waits && hub.has_more(stream), hub.is_lagging());
         drop(store);
-        if let Some(batches) = unread.filter(|batches| !batches.is_empty()) {
-            let wakers = self.backend.wakers().clone();
-            drop(run_reading(move || {
-                // The hub reports a failure when the stream is polled.
-                batches.iter().for_each(|batch| drop(batch.read()));
-                wakers.wake([stream]);
-            }));
-        }
         if lagging {
             self.backend.nudge();
         }

@@ -1,12 +1,15 @@
-//! The store's side of the files that hold its long values: reclaiming their space, and asking for the snapshot that
-//! lets the old files go. No reply depends on any of it.
+//! The store's side of the files that hold its long values: reading them ahead, reclaiming their space, and asking for
+//! the snapshot that lets the old files go. No reply depends on any of it.
 
 use std::io;
 use std::sync::Arc;
 
+use synod_core::{Command, ReadJob, Wire};
 use synod_values::{Files, Reclaimed, Values};
 
 use super::Store;
+use crate::op::Op;
+use crate::operands::{Operands, Prefetched};
 use crate::view::View;
 
 /// Compactions must have removed this much, and twice what a snapshot writes, before they are a reason for one.
@@ -49,6 +52,31 @@ impl Store {
     #[must_use]
     pub fn files(&self) -> Option<&Arc<Files>> {
         self.mvcc.view.arena.values.files()
+    }
+
+    /// Reads the values that a batch compares or keeps, or returns the job that does if they are cold.
+    pub(super) fn prefetch_operands(&mut self, batch: &[Command]) -> Option<ReadJob> {
+        self.prefetched = None;
+        if !self.view().has_values_on_disk() {
+            return None;
+        }
+        let mut operands = Operands::default();
+        let others = batch.iter().filter(|command| Op::plain_put(&command.payload).is_none());
+        others.flat_map(|command| Op::decode_all(command.payload.clone())).for_each(|op| operands.add(&op));
+        if operands.is_empty() {
+            return None;
+        }
+        if let Some(values) = operands.try_read(self.view()) {
+            self.prefetched = Some(Arc::new(values.into()));
+            return None;
+        }
+        let (view, values) = (self.freeze_view(), self.prefetched.insert(Arc::default()).clone());
+        // A command that needs an unreadable value fails when it is applied.
+        Some(Box::new(move || _ = values.set(operands.read(&view).unwrap_or_default())))
+    }
+
+    pub(super) fn prefetched(&self) -> &Prefetched {
+        self.prefetched.as_ref().and_then(|values| values.get()).unwrap_or(Prefetched::NONE)
     }
 
     /// The work that a compaction has left, once its versions are out of memory.

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Weak;
 
-use synod_core::{Audience, Command, Index, Machine, Merging, SnapshotRef, Stamp, Tuning};
+use synod_core::{Audience, Command, Index, Machine, Merging, ReadJob, SnapshotRef, Stamp, Tuning};
 
 use super::{Store, Upkeep};
 use crate::error::OpError;
@@ -65,6 +65,11 @@ impl Machine for Store {
         crate::linked::whole(snapshot, self.files())
     }
 
+    fn for_peer_job(&self, snapshot: &SnapshotRef) -> ReadJob<io::Result<SnapshotRef>> {
+        let (snapshot, files) = (snapshot.clone(), self.files().cloned());
+        Box::new(move || crate::linked::whole(&snapshot, files.as_ref()))
+    }
+
     fn taken_back(&mut self) {
         self.hub().taken_back();
     }
@@ -76,6 +81,10 @@ impl Tuning for Store {
         if commands.len() > 1 {
             self.mvcc.expect(commands.iter().filter_map(|command| Op::key_of(&command.payload)));
         }
+    }
+
+    fn prefetch(&mut self, batch: &[Command]) -> Option<ReadJob> {
+        self.prefetch_operands(batch)
     }
 
     fn wants_snapshot(&mut self) -> bool {
@@ -107,6 +116,7 @@ impl Store {
             return Err(bad("a store cannot switch between protocols with and without a total order"));
         }
         self.mvcc = state.mvcc;
+        self.prefetched = None;
         let before = std::mem::replace(&mut self.leases, state.leases);
         if Mutant::RestoreKeepsLeases.is_on() {
             for (id, lease) in before.iter() {

@@ -15,7 +15,7 @@
 //! | `machine` | the interface for the replica: commands in, snapshots out and in |
 //! | `plain` | the short way for puts that cannot be refused |
 //! | `deferred` | work in small steps between commands; the revocation of leases |
-//! | `files` | reclaiming the space of long values |
+//! | `files` | long values: reading them ahead, reclaiming their space |
 //! | `once` | exactly-once requests |
 //! | `auth` | users and roles |
 //! | `convergent` | the store without a total order of commands |
@@ -36,7 +36,7 @@ mod once;
 mod plain;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use synod_core::{Audience, Command, Index, NodeId, Wire};
 
@@ -58,6 +58,7 @@ use crate::op::{
     Source, Txn, TxnReply,
 };
 use crate::op_wire::WireAttributes;
+use crate::operands::Prefetched;
 use crate::scrub::Scrub;
 use crate::txn::{self, Writer};
 use crate::view::View;
@@ -81,6 +82,8 @@ pub struct Store {
     pub(crate) scrub: Scrub,
     deferred: Deferred,
     upkeep: Upkeep,
+    /// The values that the current batch compares or keeps, if any; another thread may set them.
+    prefetched: Option<Arc<OnceLock<Prefetched>>>,
     /// The table of applied exactly-once requests.
     pub(crate) clients: Clients,
     /// Their replies, if enabled.
@@ -121,6 +124,7 @@ impl Store {
             scrub: Scrub::default(),
             deferred: Deferred::default(),
             upkeep: Upkeep::default(),
+            prefetched: None,
             clients: Clients::default(),
             answers: None,
             puts_off_reads: false,
@@ -208,7 +212,7 @@ impl Store {
     /// The reply to an applied operation: none without a client, and a complete one unless reads are put off.
     fn reply_to(&self, audience: Audience, result: Result<OpReply, OpError>) -> Reply {
         self.reply(match audience {
-            Audience::Client if self.puts_off() => result,
+            Audience::Client if self.puts_off_reads => result,
             Audience::Client => result.and_then(|mut reply| reply.read().map(|()| reply)),
             Audience::None => result.map(|_| OpReply::Silent),
         })
@@ -287,15 +291,10 @@ impl Store {
         self.puts_off_reads = true;
     }
 
-    fn puts_off(&self) -> bool {
-        // Replies to exactly-once requests are compared between replicas, and so must be complete.
-        self.puts_off_reads && self.answers.is_none()
-    }
-
     /// Runs a write. If it changed anything, it gets the next revision, and its events go to the watchers.
     fn write<R>(&mut self, audience: Audience, work: impl FnOnce(&mut Writer<'_>) -> R) -> R {
         let mut changes = std::mem::take(&mut self.changes);
-        let (puts_off, keys_max) = (self.puts_off(), self.deferred.keys_max);
+        let (puts_off, keys_max) = (self.puts_off_reads, self.deferred.keys_max);
         let mut writer = Writer::new(&mut self.mvcc, &mut self.leases, &mut changes, keys_max, audience)
             .putting_off(puts_off);
         let reply = work(&mut writer);
@@ -330,16 +329,16 @@ impl Store {
 
     fn put(&mut self, put: &Put, audience: Audience) -> Result<OpReply, OpError> {
         txn::check_put(&self.mvcc.view, &self.leases, put)?;
-        let kept = txn::kept_value(&self.mvcc.view, put)?.into_iter().collect();
+        let kept = txn::kept_value(&self.mvcc.view, self.prefetched(), put)?.into_iter().collect();
         Ok(OpReply::Put(self.write(audience, |writer| writer.keeping(kept).put(put))))
     }
 
     fn txn(&mut self, txn: &Txn, audience: Audience) -> Result<OpReply, OpError> {
-        let path = txn::decide(&self.mvcc.view, txn)?;
+        let path = txn::decide(&self.mvcc.view, self.prefetched(), txn)?;
         if audience == Audience::Client || !Mutant::ChecksForClients.is_on() {
             txn::check(&self.mvcc.view, &self.leases, txn, &path)?;
         }
-        let kept = txn::kept_values(&self.mvcc.view, txn, &path)?;
+        let kept = txn::kept_values(&self.mvcc.view, self.prefetched(), txn, &path)?;
         Ok(OpReply::Txn(self.write(audience, |writer| writer.keeping(kept).txn(txn, &path))))
     }
 

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_core::{Audience, Frozen, Index, Machine, NodeId, Rng, SnapshotRef, Tuning};
+use synod_core::{Audience, Command, CommandId, Frozen, Index, Machine, NodeId, Rng, SnapshotRef, Tuning};
 use synod_kv::op::{
-    Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, PutFlags, RangeRequest, Txn, TxnOp,
+    ClientId, ClientRequest, Compare, CompareResult, CompareTarget, DeleteRange, Once, Op, Put, PutFlags,
+    RangeRequest, Txn, TxnOp,
 };
 use synod_kv::pairs::Pairs;
 use synod_kv::values::{Files, Options};
 use synod_kv::watch::{WatchFlags, WatchOutput, WatchRequest};
 use synod_kv::{OpError, Store};
-use synod_wal::MemoryDisk;
+use synod_wal::{Fault, MemoryDisk, OperationKind};
 
 /// A store that seals nearly every value at once, and caches none.
 pub(crate) fn store_on(disk: &MemoryDisk, value_bytes_min: usize) -> Store {
@@ -107,6 +108,35 @@ fn the_event_loop_does_not_read() {
     batches.iter().for_each(|batch| drop(batch.read().unwrap()));
     assert!(store.hub().take_unread(stream).is_none());
     replies.into_iter().for_each(|mut reply| reply.read().unwrap());
+}
+
+/// Once its job has run, a batch that compares and keeps values is applied without the disk, also for a proxy.
+#[test]
+fn operands_are_read_ahead() {
+    let disk = MemoryDisk::new();
+    let (mut store, _) = cold(&disk);
+    store.keep_answers();
+    let keeping = put("a", Vec::new(), PutFlags { ignore_value: true, prev_kv: true, ..PutFlags::default() });
+    let (result, target) = (CompareResult::Greater, CompareTarget::Value("a".into()));
+    let of_range = Compare { key: "b".into(), range_end: "d".into(), result, target };
+    let inner = Txn { compare: vec![of_range], success: vec![TxnOp::Put(keeping)], ..Txn::default() };
+    let request = ClientRequest::Op(Op::Txn(Txn { success: vec![TxnOp::Txn(inner)], ..Txn::default() }));
+    let ops =
+        [compare(vec![b'd'; 200]), Op::Once(Box::new(Once { client: ClientId(1), number: 1, request }))];
+    let batch =
+        ops.map(|op| Command { id: CommandId { origin: NodeId(1), number: 1 }, payload: op.payload() });
+    let before = disk.operations();
+    let job = store.prefetch(&batch).unwrap();
+    assert_eq!(disk.operations(), before);
+    job();
+    disk.on_operation(|operation| {
+        assert_ne!(operation.kind, OperationKind::Read);
+        Fault::None
+    });
+    assert_eq!(batch.map(|command| store.apply(Index(1), &command, Audience::None).revision), [6, 7]);
+    assert!(store.take_answers()[0].reply.result.as_ref().unwrap().is_unread());
+    disk.heal();
+    assert_eq!(store.range(&get("a")).unwrap().kvs.iter().next().unwrap().value, [b'a'; 200]);
 }
 
 /// A damaged value fails the requests that need it. A command that depends on it changes nothing, and stops the member.

@@ -4,7 +4,9 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use synod_core::{Audience, Command, Index, Machine, Merging, NodeId, Order, SnapshotRef, Stamp, Tuning};
+use synod_core::{
+    Audience, Command, Index, Machine, Merging, NodeId, Order, ReadJob, SnapshotRef, Stamp, Tuning,
+};
 use synod_front::backend::SharedStore;
 use synod_kv::Store;
 use synod_kv::op::Reply;
@@ -71,6 +73,10 @@ impl Machine for SharedMachine {
         self.store.read().for_peer(snapshot)
     }
 
+    fn for_peer_job(&self, snapshot: &SnapshotRef) -> ReadJob<io::Result<SnapshotRef>> {
+        self.store.read().for_peer_job(snapshot)
+    }
+
     fn taken_back(&mut self) {
         self.store.write().taken_back();
     }
@@ -79,6 +85,10 @@ impl Machine for SharedMachine {
 impl Tuning for SharedMachine {
     fn expect(&mut self, commands: &[Command]) {
         self.store.write().expect(commands);
+    }
+
+    fn prefetch(&mut self, batch: &[Command]) -> Option<ReadJob> {
+        self.store.write().prefetch(batch)
     }
 
     fn wants_snapshot(&mut self) -> bool {

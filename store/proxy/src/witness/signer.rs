@@ -4,13 +4,15 @@
 //! bounded: the oldest are dropped first. A proxy that asks for a dropped result gets a refusal, and its client the
 //! error that the outcome is unknown.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use synod_core::Wire as _;
+use synod_front::background::run_reading;
 use synod_kv::once::{Answered, ClientId};
+use synod_kv::op::OpReply;
 use tokio::sync::Notify;
 
 use super::messages::{Item, Testimony, encode_items, statement};
@@ -20,6 +22,8 @@ const ANSWERS_MAX: usize = 8192;
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 /// Proxies for which results are kept; the one that was silent for longest is dropped first.
 const PROXIES_MAX: usize = 32;
+/// Results for proxies that wait for values on disk; a member with more leaves further ones to the other members.
+const READING_MAX: usize = 4096;
 
 /// Signs a SHA-256 with the member's secret key.
 pub type Signing = Arc<dyn Fn([u8; 32]) -> [u8; 64] + Send + Sync>;
@@ -30,6 +34,8 @@ pub struct WitnessSigner {
     cluster: u64,
     signing: Signing,
     proxies: Mutex<HashMap<ClientId, Kept>>,
+    /// The commands whose results another thread completes.
+    reading: Mutex<HashSet<(ClientId, u64)>>,
 }
 
 #[derive(Default)]
@@ -67,24 +73,52 @@ impl WitnessSigner {
     /// The signer for the member with this name.
     #[must_use]
     pub fn new(name: String, cluster: u64, signing: Signing) -> WitnessSigner {
-        WitnessSigner { name, cluster, signing, proxies: Mutex::default() }
+        WitnessSigner { name, cluster, signing, proxies: Mutex::default(), reading: Mutex::default() }
     }
 
     /// Stores the results of commands, and wakes the streams that send them.
-    pub fn keep(&self, answers: Vec<Answered>) {
-        let mut proxies = self.proxies.lock();
+    pub fn keep(self: &Arc<Self>, answers: Vec<Answered>) {
         for answered in answers {
-            let newest = proxies.values().map(|kept| kept.heard).max().unwrap_or_default();
-            if !proxies.contains_key(&answered.client) && proxies.len() >= PROXIES_MAX {
-                let silent = proxies.iter().min_by_key(|(_, kept)| kept.heard).map(|(client, _)| *client);
-                silent.map(|client| proxies.remove(&client));
+            match answered.reply.result.as_ref().is_ok_and(OpReply::is_unread) {
+                true => self.read_and_store(answered),
+                false => self.store(&answered),
             }
-            let kept = proxies.entry(answered.client).or_default();
-            kept.heard = newest + 1;
-            kept.keep(answered.number, answered.reply.to_bytes());
-            kept.changed.notify_waiters();
-            kept.changed.notify_one();
         }
+    }
+
+    fn read_and_store(self: &Arc<Self>, mut answered: Answered) {
+        let (signer, command) = (self.clone(), (answered.client, answered.number));
+        if self.reading.lock().len() >= READING_MAX {
+            return;
+        }
+        self.reading.lock().insert(command);
+        drop(run_reading(move || {
+            // A failed read is not the command's result, so it is not signed. It is in the log.
+            if answered.reply.result.as_mut().is_ok_and(|reply| reply.read().is_ok()) {
+                signer.store(&answered);
+            }
+            signer.reading.lock().remove(&command);
+        }));
+    }
+
+    /// Whether a command was applied, and its result is not complete yet.
+    pub fn is_reading(&self, client: ClientId, number: u64) -> bool {
+        self.reading.lock().contains(&(client, number))
+    }
+
+    fn store(&self, answered: &Answered) {
+        let bytes = answered.reply.to_bytes();
+        let mut proxies = self.proxies.lock();
+        let newest = proxies.values().map(|kept| kept.heard).max().unwrap_or_default();
+        if !proxies.contains_key(&answered.client) && proxies.len() >= PROXIES_MAX {
+            let silent = proxies.iter().min_by_key(|(_, kept)| kept.heard).map(|(client, _)| *client);
+            silent.map(|client| proxies.remove(&client));
+        }
+        let kept = proxies.entry(answered.client).or_default();
+        kept.heard = newest + 1;
+        kept.keep(answered.number, bytes);
+        kept.changed.notify_waiters();
+        kept.changed.notify_one();
     }
 
     /// Subscribes to further results for this proxy.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use synod_api::{etcdserverpb as pb, synod as witness};
 use synod_core::Wire as _;
-use synod_front::backend::{Backend, HubStream};
+use synod_front::backend::{Backend, HubStream, awaits_values};
 use synod_front::call::payload::Payload;
 use synod_front::call::stream::{Inbox, Outbox, no_request};
 use synod_front::status::{Code, Status};
@@ -101,6 +101,7 @@ impl<B: Backend> Witness<B> {
             let mut store = self.backend.store().write();
             let hub = store.hub();
             while bytes < SAID_BYTES_MAX
+                && !awaits_values(hub, stream, self.backend.wakers())
                 && let Some(output) = hub.poll(stream)
             {
                 if let WatchOutput::Events { batches, .. } = &output {
@@ -108,7 +109,7 @@ impl<B: Backend> Witness<B> {
                 }
                 outputs.push(output);
             }
-            if hub.has_more(stream) {
+            if hub.has_more(stream) && !awaits_values(hub, stream, self.backend.wakers()) {
                 self.backend.wakers().wake([stream]);
             }
             hub.is_lagging()
@@ -182,6 +183,8 @@ impl<B: Backend> Witness<B> {
         tokio::spawn(async move {
             let why = match backend.propose(Op::Once(Box::new(Once { client, number, request }))).await {
                 Err(failure) => Status::from(failure).message.into_owned(),
+                // The result is sent once it is complete.
+                Ok(_) if signer.is_reading(client, number) => return,
                 Ok(reply) => match signer.recall(client, number) {
                     // The stored result is sent with the other results.
                     Some(known) => return drop(tell.send(known)),

@@ -1,0 +1,82 @@
+//! Evaluates the compares of a transaction, with etcd's semantics.
+
+use std::cmp::Ordering;
+
+use bytes::Bytes;
+
+use crate::arena::Record;
+use crate::error::OpError;
+use crate::leaf::Leaf;
+use crate::op::{Compare, CompareResult, CompareTarget};
+use crate::operands::Prefetched;
+use crate::view::View;
+
+/// Gives the value of a stub.
+type ReadValue<'a> = &'a mut dyn FnMut(&Record<'_>) -> Result<Bytes, OpError>;
+
+pub(crate) fn all_hold(view: &View, values: &Prefetched, compares: &[Compare]) -> Result<bool, OpError> {
+    for compare in compares {
+        if !holds(view, compare, &mut |record| values.value(view, record))? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+pub(crate) fn holds(view: &View, compare: &Compare, read: ReadValue<'_>) -> Result<bool, OpError> {
+    if compare.range_end.is_empty() {
+        return satisfies(read, compare, view.live(&compare.key));
+    }
+    let mut any = false;
+    for at in view.live_sample(&compare.key, &compare.range_end, |leaf| leaf_satisfies(compare, leaf)) {
+        any = true;
+        if !satisfies(read, compare, Some(view.arena.record(at)))? {
+            return Ok(false);
+        }
+    }
+    // A compare of an empty interval is evaluated as for a missing key.
+    Ok(any || satisfies(read, compare, None)?)
+}
+
+/// Whether the leaf's summary shows that all its keys satisfy a compare. So the usual guards of a large deletion, such
+/// as "nothing was modified since", need not read every key.
+fn leaf_satisfies(compare: &Compare, leaf: &Leaf) -> bool {
+    let (lowest, highest, given) = match compare.target {
+        CompareTarget::Create(given) | CompareTarget::Mod(given) => (1, leaf.newest, given),
+        CompareTarget::Version(given) => (1, i64::MAX, given),
+        CompareTarget::Lease(given) if leaf.lease != 0 => (leaf.lease, leaf.lease, given),
+        CompareTarget::Lease(_) | CompareTarget::Value(_) => return false,
+    };
+    match compare.result {
+        CompareResult::Equal => lowest == given && highest == given,
+        CompareResult::NotEqual => given < lowest || highest < given,
+        CompareResult::Greater => lowest > given,
+        CompareResult::Less => highest < given,
+        CompareResult::Unknown => true,
+    }
+}
+
+fn satisfies(read: ReadValue<'_>, compare: &Compare, record: Option<Record<'_>>) -> Result<bool, OpError> {
+    let pair = record.map(|record| record.stored()).unwrap_or_default();
+    let is_equality = matches!(compare.result, CompareResult::Equal | CompareResult::NotEqual);
+    let order = match &compare.target {
+        CompareTarget::Version(given) => pair.version.cmp(given),
+        CompareTarget::Create(given) => pair.create.cmp(given),
+        CompareTarget::Mod(given) => pair.modified.cmp(given),
+        CompareTarget::Lease(given) => pair.lease.cmp(given),
+        CompareTarget::Value(given) => match record {
+            None => return Ok(false),
+            Some(record) if record.inline().is_some() => pair.value.cmp(given),
+            // Another checksum means another value, which need not be read.
+            Some(record) if is_equality && !record.has_value(given) => Ordering::Less,
+            Some(record) => read(&record)?.cmp(given),
+        },
+    };
+    Ok(match compare.result {
+        CompareResult::Equal => order == Ordering::Equal,
+        CompareResult::NotEqual => order != Ordering::Equal,
+        CompareResult::Greater => order == Ordering::Greater,
+        CompareResult::Less => order == Ordering::Less,
+        CompareResult::Unknown => true,
+    })
+}

@@ -1,0 +1,145 @@
+//! The stored values that a write's effect depends on: those that it compares, and those that it keeps (`ignore_value`).
+//!
+//! They are read before the write is applied, by another thread if they are cold. Both branches of a transaction count,
+//! because an earlier command of its batch may change which one runs. No result depends on any of this: a value that was
+//! not read ahead is read when it is needed.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use synod_values::Reader;
+
+use crate::arena::{Record, Rev};
+use crate::error::OpError;
+use crate::holes::Copier;
+use crate::op::{ClientRequest, Compare, CompareTarget, Op, Put, Txn, TxnOp};
+use crate::view::View;
+
+/// Bytes of values that are held for the compares and `ignore_value` puts of one batch; further ones are only read into
+/// the caches.
+const OPERAND_BYTES_MAX: usize = 16 << 20;
+
+/// The compares of values, and the keys whose values are kept, of some writes.
+#[derive(Debug, Default)]
+pub struct Operands {
+    compares: Vec<Compare>,
+    kept: Vec<Bytes>,
+}
+
+/// The long values among them, by the revisions that wrote them.
+#[derive(Debug, Default)]
+pub(crate) struct Prefetched {
+    values: BTreeMap<Rev, Bytes>,
+    bytes: usize,
+}
+
+impl Operands {
+    /// Those of an operation; `None` if it has none.
+    #[must_use]
+    pub fn of(op: &Op) -> Option<Operands> {
+        let mut operands = Operands::default();
+        operands.add(op);
+        (!operands.is_empty()).then_some(operands)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.compares.is_empty() && self.kept.is_empty()
+    }
+
+    pub(crate) fn add(&mut self, op: &Op) {
+        match op {
+            Op::Put(put) => self.add_put(put),
+            Op::Txn(txn) => self.add_txn(txn),
+            Op::Signed(signed) => self.add(&signed.op),
+            Op::Once(once) => {
+                if let ClientRequest::Op(op) = &once.request {
+                    self.add(op);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn add_put(&mut self, put: &Put) {
+        self.kept.extend(put.flags.ignore_value.then(|| put.key.clone()));
+    }
+
+    fn add_txn(&mut self, txn: &Txn) {
+        let of_values =
+            txn.compare.iter().filter(|compare| matches!(compare.target, CompareTarget::Value(_)));
+        self.compares.extend(of_values.cloned());
+        for op in txn.success.iter().chain(&txn.failure) {
+            match op {
+                TxnOp::Put(put) => self.add_put(put),
+                TxnOp::Txn(inner) => self.add_txn(inner),
+                TxnOp::Range(_) | TxnOp::DeleteRange(_) | TxnOp::Empty => {}
+            }
+        }
+    }
+
+    /// Whether reading them may wait for the disk, or take long.
+    #[must_use]
+    pub fn are_cold(&self, view: &View) -> bool {
+        view.has_values_on_disk() && self.try_read(view).is_none()
+    }
+
+    /// Reads them into the caches, waiting for the disk.
+    ///
+    /// # Errors
+    /// [`OpError::Unreadable`].
+    pub fn warm(&self, view: &View) -> Result<(), OpError> {
+        self.read(view).map(drop).ok_or(OpError::Unreadable)
+    }
+
+    /// The values, unless they are [cold](Operands::are_cold).
+    pub(crate) fn try_read(&self, view: &View) -> Option<Prefetched> {
+        let are_few = self.compares.iter().all(|compare| compare.range_end.is_empty());
+        are_few.then(|| self.read_with(view, Copier::default())).flatten()
+    }
+
+    /// The values, after waiting for the disk; `None` if one cannot be read.
+    pub(crate) fn read(&self, view: &View) -> Option<Prefetched> {
+        self.read_with(view, Copier::waiting(Reader::default()))
+    }
+
+    fn read_with(&self, view: &View, mut copier: Copier) -> Option<Prefetched> {
+        let mut found = Prefetched::default();
+        let mut read = |record: &Record<'_>| {
+            let value =
+                copier.value(record, &view.arena.values.find(record.rev())).ok_or(OpError::Unreadable)?;
+            found.hold(record.rev(), &value);
+            Ok(value)
+        };
+        for record in
+            self.kept.iter().filter_map(|key| view.live(key)).filter(|record| record.inline().is_none())
+        {
+            read(&record).ok()?;
+        }
+        for compare in &self.compares {
+            crate::compare::holds(view, compare, &mut read).ok()?;
+        }
+        Some(found)
+    }
+}
+
+impl Prefetched {
+    pub(crate) const NONE: &Prefetched = &Prefetched { values: BTreeMap::new(), bytes: 0 };
+
+    fn hold(&mut self, rev: Rev, value: &[u8]) {
+        if self.bytes < OPERAND_BYTES_MAX {
+            self.values.entry(rev).or_insert_with(|| {
+                self.bytes += value.len();
+                // A slice would keep its whole block in memory.
+                Bytes::copy_from_slice(value)
+            });
+        }
+    }
+
+    /// A version's value; waits for the disk if it is long and was not read ahead.
+    pub(crate) fn value(&self, view: &View, record: &Record<'_>) -> Result<Bytes, OpError> {
+        match self.values.get(&record.rev()) {
+            Some(value) => Ok(value.clone()),
+            None => view.arena.with_value(record, Bytes::copy_from_slice),
+        }
+    }
+}
