@@ -13,7 +13,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use synod_ctl::target::Target;
 use synod_ctl::words::{self, Dialect};
-use synod_server::{contract, demo, descriptors, keygen, proxy, recover, serve};
+use synod_server::{contract, demo, descriptors, keygen, proxy, recover, scale, serve};
 
 /// The release, and the commit if the build knew it (`build.rs`).
 const VERSION: &str = env!("SYNOD_VERSION");
@@ -58,6 +58,7 @@ enum Command {
     Bench(synod_load::Options),
     Proxy(proxy::Options),
     Recover(recover::Options),
+    Scale(scale::Options),
     #[command(flatten)]
     Client(synod_ctl::Command),
     #[command(flatten)]
@@ -165,6 +166,7 @@ fn main() -> ExitCode {
         #[cfg(feature = "lab")]
         Command::Bench(options) => synod_load::run(&cli.target, &options),
         Command::Proxy(options) => proxy::run(&cli.target, &options),
+        Command::Scale(options) => scale::run(&options),
         Command::Recover(options) => recover::run(&options),
         Command::Client(synod_ctl::Command::Version) => synod_ctl::version(VERSION),
         Command::Client(command) => synod_ctl::run(&cli.target, &command),

@@ -88,3 +88,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
           runbook: docs/runbooks.md#synodfilesnearlyused
+      - alert: SynodBackupBehind
+        expr: |
+          max by (job) (synod_backup_lag_seconds{job=~".*(synod|etcd).*"}) > 30
+            or max by (job) (synod_backup_enabled{job=~".*(synod|etcd).*"})
+              > max by (job) (synod_backup_uploader{job=~".*(synod|etcd).*"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the continuous backup lacks recent writes"
+          runbook: docs/runbooks.md#synodbackupbehind
+      - alert: SynodBackupFailing
+        expr: max by (job) (synod_backup_failing{job=~".*(synod|etcd).*"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: requests to the backup's bucket fail; `synod status` prints the error"
+          runbook: docs/runbooks.md#synodbackupfailing

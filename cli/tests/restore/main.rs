@@ -2,6 +2,7 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+mod continuous;
 mod directories;
 
 use std::fs;

@@ -11,6 +11,7 @@ pub mod importers;
 pub mod messages;
 pub mod storage;
 
+pub use synod_backup::fuzzing as backup;
 pub use synod_front::fuzzing as front;
 pub use synod_harness::fuzzing as nodes;
 

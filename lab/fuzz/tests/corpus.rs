@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use synod_check::formats::{Format, Reader};
 use synod_core::Rng;
-use synod_fuzz::{Entry, front, http2, importers, messages, nodes, storage};
+use synod_fuzz::{Entry, backup, front, http2, importers, messages, nodes, storage};
 
 /// Mutations of each seed; `just fuzz` runs more.
 const MUTATIONS: u64 = if cfg!(debug_assertions) { 100 } else { 3000 };
@@ -13,8 +13,12 @@ const MUTATIONS: u64 = if cfg!(debug_assertions) { 100 } else { 3000 };
 /// Bytes that are significant in text formats and in variable-length integers.
 const SIGNIFICANT: &[u8] = b"0123456789[]{}()\":,-;#\\\n\t eE.\x00\x7f\x80\xff\x00\x7f\x80\xff";
 
-const STORAGE: [(&str, Entry); 3] =
-    [("log", storage::log), ("log_edits", storage::log_edits), ("snapshot", storage::snapshot)];
+const STORAGE: [(&str, Entry); 4] = [
+    ("log", storage::log),
+    ("log_edits", storage::log_edits),
+    ("snapshot", storage::snapshot),
+    ("backup", backup::object),
+];
 
 const MESSAGES: [(&str, Entry); 5] = [
     ("packet", messages::packet),

@@ -3,6 +3,7 @@
 //! A single write is never retried: without a response it is reported as possibly executed. Long-running commands
 //! use `session::Session`, which does retry.
 
+mod backup;
 mod change;
 mod change_over;
 mod check;
@@ -27,6 +28,7 @@ pub mod names;
 mod options;
 mod prefixes;
 pub mod print;
+mod progress;
 mod quoting;
 mod response;
 mod roles;
@@ -107,6 +109,9 @@ pub enum Command {
     /// Save a snapshot, inspect it, or restore a cluster from it
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
+    /// List, verify and restore a continuous backup
+    #[command(subcommand)]
+    Backup(backup::Backup),
     /// Migrate an etcd cluster or data directory to Synod
     Migrate(migrate::Migrate),
     /// Copy keys and their changes to another cluster
@@ -159,6 +164,7 @@ async fn carry_out(target: &Target, command: &Command) -> Result<ExitCode> {
         Command::Snapshot(command) if command.is_offline() => {
             return snapshot::offline(target.write_out.of_rows(), command);
         }
+        Command::Backup(backup) => return backup::run(target.write_out, backup).await,
         Command::Migrate(migrate) => return migrate::run(target, migrate).await,
         _ => {}
     }
@@ -189,7 +195,7 @@ async fn carry_out(target: &Target, command: &Command) -> Result<ExitCode> {
         Command::Defrag(defrag) => maintenance::defrag(&connection, defrag).await,
         Command::MoveLeader(to) => maintenance::move_leader(&connection, to).await,
         Command::Downgrade(downgrade) => maintenance::downgrade(&connection, downgrade).await,
-        Command::Migrate(_) | Command::Version => unreachable!("carried out above"),
+        Command::Backup(_) | Command::Migrate(_) | Command::Version => unreachable!("carried out above"),
         Command::Top(top) => top::run(&connection, top).await,
     }
 }

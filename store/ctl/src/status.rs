@@ -6,9 +6,11 @@ use anyhow::Result;
 use clap::Args;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_backup::STANDBY;
+use synod_front::service::StatusExtension;
 
 use super::style::{Format, Style};
-use super::target::Connection;
+use super::target::{Connection, Endpoint};
 use super::whom::{Whom, all_of, ask_each};
 use super::{print, response};
 
@@ -33,8 +35,43 @@ pub(super) async fn run(connection: &Connection, asked: &Asked) -> Result<ExitCo
         row
     };
     let (answers, code) = ask(connection, asked).await?;
+    let backup = if connection.format == Format::Json { None } else { backup(connection, &answers).await };
     show(connection.format, answers, &head, row)?;
+    if let Some(backup) = backup {
+        print::say(&format!("backup: {backup}"));
+    }
     Ok(code)
+}
+
+/// The state of the continuous backup, if there is one. The leader knows it, and need not be among the endpoints.
+async fn backup(connection: &Connection, answers: &[Answer]) -> Option<String> {
+    let ask = async |endpoint: &str| {
+        let mut client = connection.connect_at(&Endpoint::parse(endpoint).ok()?).await.ok()?;
+        let answer =
+            connection.ask::<StatusExtension>(&mut client, Method::Status, &pb::StatusRequest {}).await;
+        answer.ok().map(|answer| answer.backup).filter(|line| !line.is_empty())
+    };
+    let mut has_backup = false;
+    for (endpoint, _) in answers {
+        match ask(endpoint).await {
+            Some(line) if line != STANDBY => return Some(line),
+            line => has_backup |= line.is_some(),
+        }
+    }
+    if !has_backup {
+        return None;
+    }
+    let may_upload = |id| answers.iter().any(|(_, answer)| [0, id].contains(&answer.leader));
+    let members = connection.members().await.unwrap_or_default();
+    for url in members.iter().filter(|member| may_upload(member.id)).flat_map(|member| &member.client_urls) {
+        if let Some(line) = ask(url).await.filter(|line| line != STANDBY) {
+            return Some(line);
+        }
+    }
+    Some(
+        "UNKNOWN: no reachable member uploads; check that there is a leader, and that it has --backup-url"
+            .to_owned(),
+    )
 }
 
 /// The command `endpoint status`.

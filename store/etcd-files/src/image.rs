@@ -227,6 +227,14 @@ impl Image {
     /// # Errors
     /// What the system said.
     pub fn save(&self, path: &Path) -> io::Result<()> {
+        self.save_reporting(path, |_, _| {})
+    }
+
+    /// As [`Image::save`]; `progress` gets the bytes written, and their total once that is known.
+    ///
+    /// # Errors
+    /// As [`Image::save`].
+    pub fn save_reporting(&self, path: &Path, progress: impl Fn(u64, u64)) -> io::Result<()> {
         let mut part = path.as_os_str().to_owned();
         part.push(".part");
         let part = PathBuf::from(part);
@@ -234,7 +242,19 @@ impl Image {
         let _ = std::fs::remove_file(&part);
         let created = File::options().write(true).create_new(true).mode(0o600).open(&part);
         let written = created.and_then(|mut file| {
-            self.saved().try_for_each(|piece| file.write_all(&piece?))?;
+            let (mut saved, mut done) = (self.saved(), 0);
+            let total = loop {
+                match saved.plan(100_000)? {
+                    Some(total) => break total,
+                    None => progress(0, 0),
+                }
+            };
+            for piece in saved {
+                let piece = piece?;
+                file.write_all(&piece)?;
+                done += piece.len() as u64;
+                progress(done, total);
+            }
             file.sync_all()?;
             std::fs::rename(&part, path)
         });

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use prost::Message;
 use sha2::{Digest, Sha256};
 use synod_api::etcdserverpb as pb;
 use synod_core::{NodeId, Role};
@@ -13,7 +14,7 @@ use synod_kv::op::{Alarm, AlarmAction, AlarmKind, Op, OpReply};
 use super::caller::Requester;
 use super::{Service, decode};
 use crate::backend::{Backend, Image};
-use crate::background::run_long;
+use crate::background::{run_long, run_upkeep};
 use crate::call::payload::Payload;
 use crate::call::stream::{Inbox, Outbox};
 use crate::contract::{Call, Level};
@@ -33,6 +34,15 @@ const EMPTY_BYTES: u64 = 4096;
 /// Keys of a large deletion that the Hash call completes before it yields.
 const DELETION_STEP_KEYS: usize = 500;
 
+/// A field after those of etcd's `StatusResponse`, which other clients skip. It is not among the `errors`, because tools
+/// that manage clusters would take a member with a failing bucket for unhealthy.
+#[derive(Clone, Message)]
+pub struct StatusExtension {
+    /// One line about the continuous backup; empty without one.
+    #[prost(string, tag = "1000")]
+    pub backup: String,
+}
+
 impl<B: Backend> Service<B> {
     pub(super) fn status(&self, body: Bytes) -> Result<Payload, Status> {
         let _: pb::StatusRequest = decode(body)?;
@@ -50,7 +60,7 @@ impl<B: Backend> Service<B> {
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         // JSON leaves out a zero, and scripts look for the sizes of an empty store, too.
         let size = store.size().max(EMPTY_BYTES);
-        Ok(Payload::encode(&pb::StatusResponse {
+        let status = pb::StatusResponse {
             header: Some(self.header(store.revision()).message()),
             version: self.options.version.to_owned(),
             db_size: bytes(store.size_held().max(size)),
@@ -64,7 +74,12 @@ impl<B: Backend> Service<B> {
             storage_version: format!("{minor}.0"),
             db_size_quota: bytes(store.quota()),
             downgrade_info: Some(pb::DowngradeInfo::default()),
-        }))
+        };
+        let extension = StatusExtension { backup: self.backend.backup_status().unwrap_or_default() };
+        Ok(match extension.backup.is_empty() {
+            true => Payload::encode(&status),
+            false => Payload::Parts(vec![status.encode_to_vec().into(), extension.encode_to_vec().into()]),
+        })
     }
 
     pub(super) async fn alarm(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
@@ -162,7 +177,7 @@ impl<B: Backend> Service<B> {
                 let Some(service) = service.upgrade() else { return };
                 let due = service.backend.store().read().due_hash();
                 if let Some(due) = due
-                    && let Ok(hash) = run_long(move || due.compute()).await
+                    && let Ok(hash) = run_upkeep(move || due.compute()).await
                 {
                     service.backend.store().write().hash_computed(hash);
                 }

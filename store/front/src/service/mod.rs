@@ -34,7 +34,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::caller::Requester;
 pub use self::levels::{CONFIRMATIONS, says_confirmations};
-pub use self::maintenance::SECTOR_BYTES;
+pub use self::maintenance::{SECTOR_BYTES, StatusExtension};
 pub use self::watch::watch_request;
 use crate::backend::Backend;
 use crate::background::{failed, run_short};

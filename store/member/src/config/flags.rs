@@ -122,6 +122,14 @@ const HONOURED: &[Flag] = honoured! {
     "auto-replace" = "false",
     /// Synod: promote a learner once it has caught up with the leader
     "auto-promote" = "false",
+    /// Synod: admit new members that have the cluster token, and obey `synod scale`; needs --auto-replace
+    "auto-scale" = "false",
+    /// Synod: back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://, az:// or https://; the same on all members
+    "backup-url" = "",
+    /// Synod: how far back `synod backup restore` can go, such as 36h or 30d (0: delete nothing)
+    "backup-retention" = "7d",
+    /// Synod: encrypt the backup with the key in this file; create one with `openssl rand -hex 32`
+    "backup-key-file" = "",
     /// A request that takes longer than this is logged
     "warning-unary-request-duration" = "300ms",
     /// Compare the data with the other members' before clients are served

@@ -4,6 +4,7 @@
 //! sentence: the flag, the fault, and the allowed values.
 
 pub(crate) mod auth;
+mod backup;
 mod cluster;
 mod file;
 mod flags;

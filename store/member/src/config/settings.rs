@@ -33,6 +33,10 @@ pub struct Settings {
     pub auto_replace: bool,
     /// Whether learners that have caught up are promoted.
     pub auto_promote: bool,
+    /// Whether new members are admitted, and `synod scale` is obeyed.
+    pub auto_scale: bool,
+    /// The continuous backup, if any.
+    pub backup: Option<synod_backup::Options>,
     /// The replication protocol.
     pub protocol: &'static ServedProtocol,
     /// The values of the protocol's own flags.
@@ -114,6 +118,8 @@ impl Settings {
             force_new_cluster: values.boolean("force-new-cluster")?,
             auto_replace: values.boolean("auto-replace")?,
             auto_promote: values.boolean("auto-promote")?,
+            auto_scale: values.boolean("auto-scale")?,
+            backup: super::backup::read(values, protocol, &protocol_flags)?,
             wal_dir: values.path("wal-dir"),
             #[cfg(feature = "mutants")]
             mutant: values.get("mutant").to_owned(),

@@ -3,6 +3,7 @@
 //! [`Handle`] passes the services' requests to the engine. `service` is the store's part of the event loop, `machine` the
 //! store as its state machine, and `shared` what both sides use; `chores` and `space` have the background tasks.
 
+pub(crate) mod backup;
 pub(crate) mod chores;
 pub(crate) mod corruption;
 pub(crate) mod decoding;
@@ -65,6 +66,7 @@ impl Handle {
             scrubbed: watch::Sender::new(0),
             wakers: Arc::default(),
             signer: OnceLock::new(),
+            backup: OnceLock::new(),
         }))
     }
 
@@ -207,6 +209,10 @@ impl Backend for Handle {
         self.engine().change_members(change).await
     }
 
+    fn backup_status(&self) -> Option<String> {
+        self.0.backup.get().map(|backup| backup.health.lock().to_string())
+    }
+
     fn is_disk_stalled(&self) -> bool {
         self.engine().standing().is_disk_stalled
     }
@@ -281,5 +287,6 @@ impl Backend for Handle {
 
     fn write_metrics(&self, page: &mut Page) {
         numbers::write(&self.0, page);
+        backup::write_metrics(&self.0, page);
     }
 }

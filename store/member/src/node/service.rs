@@ -89,6 +89,9 @@ impl Service for StoreService {
     /// reach each stream in one message.
     fn after_turn(&mut self, now: Time) -> Option<Time> {
         let mut store = self.shared.store.write();
+        if let Some(backup) = self.shared.backup.get() {
+            backup.journal.end_batch(&store);
+        }
         let hub = store.hub();
         let ready = if now >= self.wake_at { hub.take_ready() } else { Vec::new() };
         let is_wake_due = hub.is_ready();

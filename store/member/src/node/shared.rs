@@ -28,6 +28,8 @@ pub(crate) struct Shared {
     pub(crate) wakers: Arc<WatchWakers>,
     /// Set once, for a protocol with keys.
     pub(crate) signer: OnceLock<Arc<WitnessSigner>>,
+    /// Set once, with `--backup-url`.
+    pub(crate) backup: OnceLock<Arc<synod_backup::Backup>>,
 }
 
 impl Shared {

@@ -1,0 +1,157 @@
+//! The bytes of every object: a readable header, a compressed and optionally encrypted body, and a checksum.
+//!
+//! ```text
+//! magic 4 · format 1 · key ID · links · length of the body · body [· tag 16 · nonce 12] · CRC-32C 4
+//! ```
+//! The checksum and the tag also cover the object's name, so one object cannot stand in for another.
+
+use aws_lc_rs::aead::{Aad, NONCE_LEN, Nonce};
+use bytes::Bytes;
+use synod_core::wire::Reader;
+use synod_core::{Wire, wire_struct};
+
+use crate::names::Object;
+use crate::{Error, Key};
+
+const MAGIC: &[u8] = b"SYBK";
+const FORMAT: u8 = 1;
+/// The size of a backup object that is read, before and after decompression.
+pub(crate) const OBJECT_BYTES_MAX: u64 = 256 << 20;
+
+/// Objects that were complete when this one was written: if one of them is absent, it was lost.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Links {
+    /// The newest changes of the same run.
+    pub(crate) changes: Option<Object>,
+    /// The newest base of the same run.
+    pub(crate) base: Option<Object>,
+}
+
+wire_struct!(Links { changes, base });
+
+struct Header {
+    key: Option<u64>,
+    links: Links,
+    body_bytes: u64,
+}
+
+wire_struct!(Header { key, links, body_bytes });
+
+/// Zstandard's level.
+#[derive(Clone, Copy)]
+pub(crate) enum Compression {
+    /// No entropy coding: changes are compressed while clients need the CPU.
+    Fast = -1,
+    Usual = 1,
+}
+
+pub(crate) fn seal(name: &str, links: Links, body: &[u8], key: Option<&Key>, level: Compression) -> Bytes {
+    let header = Header { key: key.map(|key| key.id), links, body_bytes: body.len() as u64 };
+    let mut out = [MAGIC, &[FORMAT], &header.to_bytes()].concat();
+    let start = out.len();
+    // With room for tag, nonce and checksum.
+    out.reserve(zstd::zstd_safe::compress_bound(body.len()) + 32);
+    let mut end = std::io::Cursor::new(&mut out);
+    end.set_position(start as u64);
+    zstd::zstd_safe::compress(&mut end, body, level as i32).expect("the buffer has room");
+    if let Some(key) = key {
+        let covered = Aad::from([name.as_bytes(), &out[..start]].concat());
+        let sealed = key.cipher.seal_in_place_separate_tag(covered, &mut out[start..]);
+        let (nonce, tag) = sealed.expect("the body is within the limit of GCM");
+        out.extend_from_slice(tag.as_ref());
+        out.extend_from_slice(nonce.as_ref());
+    }
+    out.extend(checksum(name, &out));
+    out.into()
+}
+
+pub(crate) fn checksum(name: &str, bytes: &[u8]) -> [u8; 4] {
+    crc32c::crc32c_append(crc32c::crc32c(name.as_bytes()), bytes).to_le_bytes()
+}
+
+/// An object whose checksum is right.
+pub(crate) struct Envelope {
+    name: String,
+    header: Header,
+    /// The bytes before the body.
+    front: Bytes,
+    body: Bytes,
+}
+
+impl Envelope {
+    pub(crate) fn parse(name: String, mut bytes: Bytes) -> Result<Envelope, Error> {
+        let sum = bytes.split_off(bytes.len().saturating_sub(4));
+        if sum[..] != checksum(&name, &bytes) {
+            return Err(Error::damaged(&name, "the checksum differs"));
+        }
+        match bytes.strip_prefix(MAGIC) {
+            Some([FORMAT, ..]) => {}
+            Some([_, ..]) => return Err(Error::Other(format!("{name} needs a newer release of Synod"))),
+            _ => return Err(Error::damaged(&name, "it is not a backup object")),
+        }
+        let mut reader = Reader::new(bytes.slice(MAGIC.len() + 1..));
+        let header = Header::decode(&mut reader).map_err(|why| Error::damaged(&name, why))?;
+        let body = bytes.split_off(bytes.len() - reader.remaining());
+        Ok(Envelope { name, header, front: bytes, body })
+    }
+
+    pub(crate) fn links(&self) -> Links {
+        self.header.links
+    }
+
+    /// Decrypts and decompresses the body.
+    pub(crate) fn open(&self, key: Option<&Key>) -> Result<Bytes, Error> {
+        let mismatch = match (self.header.key, key) {
+            (None, None) => return self.decompress(&self.body),
+            (Some(id), Some(key)) if id == key.id => return self.decrypt(key),
+            (Some(_), None) => "the backup is encrypted: pass its key with --key-file".to_owned(),
+            (Some(id), Some(key)) => format!(
+                "wrong key: the backup is encrypted with the key {id:016x}, and --key-file holds {:016x}",
+                key.id
+            ),
+            // Anyone with access to the bucket could have written it.
+            (None, Some(_)) => "the backup is not encrypted; if that is expected, omit --key-file".to_owned(),
+        };
+        Err(Error::Key(mismatch))
+    }
+
+    fn decrypt(&self, key: &Key) -> Result<Bytes, Error> {
+        let forged = || Error::damaged(&self.name, "authentication failed");
+        let (sealed, nonce) = self.body.split_last_chunk::<NONCE_LEN>().ok_or_else(forged)?;
+        let (covered, mut sealed) =
+            (Aad::from([self.name.as_bytes(), &self.front].concat()), sealed.to_vec());
+        self.decompress(
+            key.cipher.open_in_place(Nonce::from(nonce), covered, &mut sealed).map_err(|_| forged())?,
+        )
+    }
+
+    fn decompress(&self, body: &[u8]) -> Result<Bytes, Error> {
+        let body = zstd::bulk::decompress(body, self.header.body_bytes.min(OBJECT_BYTES_MAX) as usize);
+        body.map(Bytes::from).map_err(|why| Error::damaged(&self.name, why))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An encrypted object hides its body, and opens neither changed nor renamed, even with a matching checksum.
+    #[test]
+    fn forgeries_are_refused() {
+        let key = Key::parse(&[7; 32]);
+        let sealed = seal("a", Links::default(), b"secret", key.as_ref(), Compression::Fast);
+        assert!(!sealed.windows(6).any(|it| it == b"secret"));
+        let open = |name: &str, bytes: &[u8]| {
+            Envelope::parse(name.to_owned(), [bytes, &checksum(name, bytes)].concat().into())?
+                .open(key.as_ref())
+        };
+        let content = &sealed[..sealed.len() - 4];
+        assert_eq!(open("a", content).unwrap(), "secret");
+        assert!(open("b", content).is_err());
+        for at in 0..content.len() {
+            let mut changed = content.to_vec();
+            changed[at] ^= 1;
+            assert!(open("a", &changed).is_err(), "byte {at}");
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Positions in a cluster's history, and the names of objects. A listing alone shows what can be restored.
+//!
+//! ```text
+//! CLUSTER/head                       where the next leader continues
+//! CLUSTER/changes/GROUP/RUN_FROM_TO  the commands between two positions
+//! CLUSTER/parts/RUN_AT_NONCE/NUMBER  the state at a position, in parts
+//! CLUSTER/bases/RUN_AT_NONCE_BYTES   written after the last part
+//! ```
+
+use synod_core::{Index, wire_enum, wire_struct};
+use synod_kv::Store;
+
+use crate::Timestamp;
+
+pub(crate) const HEAD: &str = "head";
+pub(crate) const BASES: &str = "bases";
+pub(crate) const PARTS: &str = "parts";
+pub(crate) const CHANGES: &str = "changes";
+
+/// The size of a part of a base before compression.
+pub(crate) const PART_BYTES: usize = 8 << 20;
+/// The changes of five minutes share a directory, which one page of a listing covers.
+const GROUP_MS: u64 = 300_000;
+
+/// The state of a store between two batches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    pub(crate) index: Index,
+    /// When the last batch was applied, by the clock of the member that uploaded it.
+    pub time: Timestamp,
+    /// The store's revision.
+    pub revision: u64,
+    /// [`Store::digest`], or 0 while a large deletion makes that expensive.
+    pub(crate) digest: u64,
+}
+
+wire_struct!(Position { index, time, revision, digest });
+
+impl Position {
+    pub(crate) fn of(store: &Store, time: Timestamp) -> Position {
+        let digest = if store.is_deleting() { 0 } else { store.digest() };
+        Position { index: store.applied(), time, revision: store.revision().unsigned_abs(), digest }
+    }
+
+    /// Whether both describe the same state, whatever their clocks said.
+    pub(crate) fn matches(&self, other: &Position) -> bool {
+        (self.index, self.revision) == (other.index, other.revision)
+            && (self.digest == other.digest || self.digest == 0 || other.digest == 0)
+    }
+
+    fn name(&self) -> String {
+        format!("{}-{}-{}-{:x}", self.time.0, self.index.0, self.revision, self.digest)
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Position> {
+        let [time, index, revision, digest] = name.split('-').collect::<Vec<_>>()[..] else { return None };
+        Some(Position {
+            index: Index(index.parse().ok()?),
+            time: Timestamp(time.parse().ok()?),
+            revision: revision.parse().ok()?,
+            digest: u64::from_str_radix(digest, 16).ok()?,
+        })
+    }
+}
+
+/// A base or a sequence of changes. Objects sort from old to new.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Object {
+    /// The uninterrupted history that it belongs to; a higher run begins after each gap.
+    pub(crate) run: u64,
+    /// The state that it leads to.
+    pub(crate) to: Position,
+    pub(crate) kind: Kind,
+}
+
+wire_struct!(Object { run, to, kind });
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Changes {
+        from: Position,
+    },
+    /// The nonce keeps two attempts at the same position apart.
+    Base {
+        nonce: u64,
+        bytes: u64,
+    },
+}
+
+wire_enum!(Kind { 0 Changes { from }, 1 Base { nonce, bytes } });
+
+impl Object {
+    pub(crate) fn is_base(&self) -> bool {
+        matches!(self.kind, Kind::Base { .. })
+    }
+
+    /// The oldest state that it covers.
+    pub(crate) fn start(&self) -> Position {
+        match self.kind {
+            Kind::Changes { from } => from,
+            Kind::Base { .. } => self.to,
+        }
+    }
+
+    pub(crate) fn name(&self) -> String {
+        let (run, to) = (self.run, self.to.name());
+        match self.kind {
+            Kind::Changes { from } => format!("{}/{run}_{}_{to}", group(self.to.time), from.name()),
+            Kind::Base { nonce, bytes } => format!("{BASES}/{run}_{to}_{nonce}_{bytes}"),
+        }
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Object> {
+        let (run, to, kind) = match name.split(['/', '_']).collect::<Vec<_>>()[..] {
+            [CHANGES, _, run, from, to] => (run, to, Kind::Changes { from: Position::parse(from)? }),
+            [BASES, run, to, nonce, bytes] => {
+                (run, to, Kind::Base { nonce: nonce.parse().ok()?, bytes: bytes.parse().ok()? })
+            }
+            _ => return None,
+        };
+        let object = Object { run: run.parse().ok()?, to: Position::parse(to)?, kind };
+        let ascends = object.is_base() || object.start().index < object.to.index;
+        (ascends && object.name() == name).then_some(object)
+    }
+
+    /// The size of a base before compression; 0 for changes.
+    pub(crate) fn base_bytes(&self) -> u64 {
+        if let Kind::Base { bytes, .. } = self.kind { bytes } else { 0 }
+    }
+
+    /// The directory of a base's parts.
+    pub(crate) fn directory(&self) -> String {
+        let nonce = if let Kind::Base { nonce, .. } = self.kind { nonce } else { 0 };
+        format!("{PARTS}/{}_{}_{nonce}", self.run, self.to.name())
+    }
+
+    pub(crate) fn part(&self, number: u64) -> String {
+        format!("{}/{number:06}", self.directory())
+    }
+
+    /// The names of a base's parts.
+    pub(crate) fn parts(self) -> impl Iterator<Item = String> {
+        (0..self.base_bytes().div_ceil(PART_BYTES as u64)).map(move |number| self.part(number))
+    }
+}
+
+/// The directory of the changes that end at this time. These names sort by time.
+pub(crate) fn group(time: Timestamp) -> String {
+    format!("{CHANGES}/{:013}", time.0 - time.0 % GROUP_MS)
+}
+
+/// The body of the object `head`, which is never encrypted. It may lag behind the changes in its tip's group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Head {
+    pub(crate) run: u64,
+    /// Where the uploaded changes end.
+    pub(crate) tip: Position,
+    /// The ID of the run's key.
+    pub(crate) key: Option<u64>,
+    /// Older objects have expired, and are not missed.
+    pub(crate) horizon: Timestamp,
+    /// The work of replaying the changes since the last base, in bytes.
+    pub(crate) replay_bytes: u64,
+}
+
+wire_struct!(Head { run, tip, key, horizon, replay_bytes });
