@@ -32,6 +32,8 @@ pub(crate) enum Origin {
     Peer(NodeId, u64),
     /// A peer that has published the address itself, and knows fewer reasons for a refusal.
     OlderPeer(NodeId, u64),
+    /// Nobody: the leader makes the change [by itself](crate::succession).
+    Leader,
 }
 
 /// The waiting changes; only the first makes progress.
@@ -217,6 +219,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         if !Mutant::ChecksChangesEarly.is_on() && check(&self.roster, &first.change)? == Verdict::Done {
             return Ok(Some(MemberReply::Changed));
+        }
+        if first.origin == Origin::Leader && !first.is_accepted && !self.is_still_due(now, &first.change) {
+            return Err(Decline::Busy);
         }
         if !first.is_accepted && !self.is_healthy(now, first)? {
             return Ok(None);

@@ -139,8 +139,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if self.lease_deadline().is_none_or(|due| due > now) {
             return;
         }
-        // The inherited log may hold renewals.
-        if self.confirm_inheritance() {
+        // The inherited log may hold renewals, and a slow read holds new ones back.
+        if self.confirm_inheritance() || self.replica.read_wait(now) > self.settings.heartbeat {
             self.leasing.revoke_at = now + self.settings.heartbeat;
             return;
         }

@@ -19,11 +19,13 @@
 //! | `liveness`, `detector`, `beat`, `placement` | failure detection, early elections, isolation, moving the leader |
 //! | `roster`, `peers`, `gate` | addresses, admission, feature levels, removed members |
 //! | `changes`, `checks` | membership changes |
+//! | `arrival`, `succession`, `scaling`, `vacancy` | replacing members that lost their data, promoting learners, scaling |
 //! | `leases`, `handover`, `sessions`, `publishing` | one task each |
 //! | `message` | what members send each other |
 //!
 //! It knows core and replica, and of the state machine only [`Application`].
 
+mod arrival;
 mod beat;
 mod changes;
 mod checks;
@@ -44,18 +46,24 @@ mod placement;
 mod publishing;
 mod requests;
 mod roster;
+mod scaling;
 mod sessions;
 mod settings;
 mod standing;
+mod succession;
+mod vacancy;
 mod waiters;
 
+pub use arrival::{Arrival, Past, PeerReport};
 pub use beat::Beat;
 pub use checks::MEMBERS_MAX;
 pub use failure::{Cause, Failure, Stop};
 pub use host::{Application, Callers, DiskEvent, Host, Report};
-pub use message::{Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest};
+pub use message::{Applicant, Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest};
 pub use node::Node;
 pub use roster::{Greeting, KnownPeers, LinkEvent, Rejection};
 pub use sessions::Place;
 pub use settings::{Detection, Settings};
 pub use standing::Standing;
+pub use succession::manages_members;
+pub use vacancy::Vacancy;

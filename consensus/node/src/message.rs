@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use synod_core::wire::{Reader, put_bytes, put_u64};
 use synod_core::{Change, NodeId, Wire, WireError};
 use synod_replica::Packet;
@@ -26,6 +26,25 @@ pub enum MemberRequest {
     Change(MemberChange),
     /// Change the configuration, after the sender has published the address. Only from or to an older release.
     Reconfigure(Change, Guard),
+    /// Admit a process without data. The leader answers at once, and other members do not forward it. Repeat it while it
+    /// is [`Decline::Busy`]. [`Decline::UrlTaken`]: the old member is alive. [`Decline::NoMember`]: there is none to
+    /// replace. [`Decline::NotReady`]: all that is missing is [`Applicant::is_verified`].
+    Join(Applicant),
+    /// Remove the members that have none of these peer URLs. It is answered and repeated like [`MemberRequest::Join`].
+    Scale(Vec<String>),
+}
+
+/// A process without data that wants to become a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Applicant {
+    /// An ID under which it has never run.
+    pub id: NodeId,
+    /// Its name.
+    pub name: String,
+    /// Its addresses.
+    pub peer_urls: Vec<String>,
+    /// Whether the leader's host has reached this very process at these addresses. It is not encoded.
+    pub is_verified: bool,
 }
 
 /// A membership change, with the rules of the member that a client asked.
@@ -203,11 +222,19 @@ impl Wire for MemberRequest {
             MemberRequest::Reconfigure(Change::AddVoter(node), Guard::None) => (6, node.0),
             MemberRequest::Reconfigure(Change::Remove(node), Guard::None) => (7, node.0),
             MemberRequest::Change(change) => (8, change.edit.member().0),
+            MemberRequest::Join(applicant) => (9, applicant.id.0),
+            MemberRequest::Scale(_) => (10, 0),
         };
         out.extend_from_slice(&[tag]);
         put_u64(out, number);
-        if let MemberRequest::Change(change) = self {
-            encode_change(change, out);
+        match self {
+            MemberRequest::Change(change) => encode_change(change, out),
+            MemberRequest::Join(applicant) => {
+                put_bytes(out, applicant.name.as_bytes());
+                encode_urls(&applicant.peer_urls, out);
+            }
+            MemberRequest::Scale(wanted) => encode_urls(wanted, out),
+            _ => {}
         }
     }
 
@@ -225,7 +252,12 @@ impl Wire for MemberRequest {
             6 => Ok(MemberRequest::Reconfigure(Change::AddVoter(node), Guard::None)),
             7 => Ok(MemberRequest::Reconfigure(Change::Remove(node), Guard::None)),
             8 => decode_change(node, from).map(MemberRequest::Change),
-            other => Err(WireError::Invalid { what: "request", value: other.into(), allowed: "0 to 8" }),
+            9 => {
+                let (name, peer_urls) = (text(from.bytes("name")?), decode_urls(from)?);
+                Ok(MemberRequest::Join(Applicant { id: node, name, peer_urls, is_verified: false }))
+            }
+            10 => decode_urls(from).map(MemberRequest::Scale),
+            other => Err(WireError::Invalid { what: "request", value: other.into(), allowed: "0 to 10" }),
         }
     }
 }
@@ -240,6 +272,18 @@ fn encode_change(change: &MemberChange, out: &mut BytesMut) {
     };
     out.extend_from_slice(&[kind, u8::from(change.guard == Guard::Quorum), u8::from(change.is_repeat)]);
     put_u64(out, change.learners_max as u64);
+    encode_urls(urls, out);
+}
+
+fn text(bytes: impl AsRef<[u8]>) -> String {
+    String::from_utf8_lossy(bytes.as_ref()).into_owned()
+}
+
+fn decode_urls(from: &mut Reader) -> Result<Vec<String>, WireError> {
+    (0..from.count("peer URLs", URLS_MAX)?).map(|_| from.bytes("peer URL").map(text)).collect()
+}
+
+fn encode_urls(urls: &[String], out: &mut BytesMut) {
     put_u64(out, urls.len() as u64);
     urls.iter().for_each(|url| put_bytes(out, url.as_bytes()));
 }
@@ -249,9 +293,7 @@ fn decode_change(id: NodeId, from: &mut Reader) -> Result<MemberChange, WireErro
     let guard = if from.flag("guard")? { Guard::Quorum } else { Guard::None };
     let is_repeat = from.flag("repeat")?;
     let learners_max = usize::try_from(from.u64("learners")?).unwrap_or(usize::MAX);
-    let text = |url: Bytes| String::from_utf8_lossy(&url).into_owned();
-    let urls = (0..from.count("peer URLs", URLS_MAX)?).map(|_| from.bytes("peer URL").map(text));
-    let peer_urls = urls.collect::<Result<_, _>>()?;
+    let peer_urls = decode_urls(from)?;
     let edit = match kind {
         0 | 1 => Edit::Add { id, peer_urls, is_learner: kind == 1 },
         2 => Edit::Promote(id),
@@ -339,6 +381,8 @@ impl<M: Wire> Wire for Envelope<M> {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     /// Requests and responses survive a round trip; truncated ones are refused.
@@ -350,7 +394,11 @@ mod tests {
             Envelope::Request(9, MemberRequest::Change(change))
         };
         let (id, peer_urls) = (NodeId(4), vec!["http://a:1".to_owned(), "http://b:2".to_owned()]);
-        let said: [Envelope<Bytes>; 14] = [
+        let applicant =
+            Applicant { id, name: "m".to_owned(), peer_urls: peer_urls.clone(), is_verified: false };
+        let said: [Envelope<Bytes>; 16] = [
+            Envelope::Request(1, MemberRequest::Join(applicant)),
+            Envelope::Request(1, MemberRequest::Scale(peer_urls.clone())),
             change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner: true }),
             change(Edit::Update { id, peer_urls }),
             change(Edit::Promote(id)),

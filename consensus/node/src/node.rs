@@ -18,6 +18,7 @@ use crate::publishing::Publishing;
 use crate::roster::Roster;
 use crate::sessions::Reaching;
 use crate::standing::Observations;
+use crate::succession::Succession;
 use crate::waiters::{Done, Reader, Waiters, Writer};
 use crate::{Application, DiskEvent, Envelope, Failure, Host, KnownPeers, Report, Settings, Stop};
 
@@ -32,6 +33,7 @@ pub struct Node<P: Described, M: Application, H: Host<P, M>> {
     pub(crate) placement: Placement,
     pub(crate) leasing: Leasing,
     pub(crate) changes: Changes,
+    pub(crate) succession: Succession,
     pub(crate) handover: Option<Handover<H::Waiter>>,
     pub(crate) publishing: Publishing,
     pub(crate) reaching: Vec<Reaching<H::Waiter>>,
@@ -82,6 +84,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             placement: Placement::default(),
             leasing: Leasing::default(),
             changes: Changes::default(),
+            succession: Succession::default(),
             handover: None,
             publishing: Publishing::new(&settings),
             reaching: Vec::new(),
@@ -192,6 +195,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         self.settle_handover(now);
         self.settle_changes(now);
+        self.settle_succession(now);
         self.settle_reaching(now);
         self.publish_if_due(now);
         self.retry(now);
@@ -214,6 +218,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             self.observation_deadline(),
             self.retry_deadline(),
             self.changes_deadline(),
+            self.succession_deadline(),
             self.reaching_deadline(),
             self.outside.waiters.deadline(),
             self.handover.as_ref().map(|handover| handover.deadline),

@@ -7,7 +7,9 @@ use synod_core::{Command, CommandId, Coordinator, Described, NodeId, ReadId, Tim
 
 use crate::changes::Origin;
 use crate::waiters::{Reader, Who};
-use crate::{Application, Envelope, Host, MemberChange, MemberReply, MemberRequest, Node};
+use crate::{
+    Application, Decline, Envelope, Host, MemberChange, MemberReply, MemberRequest, Node, manages_members,
+};
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Sends a client's request to the coordinator, which may be this member.
@@ -16,6 +18,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             && let Err(why) = self.check_early(now, change)
         {
             return self.outside.host.answered(requester, Ok(MemberReply::Declined(why)));
+        }
+        if matches!(request, MemberRequest::Join(_) | MemberRequest::Scale(_)) {
+            let reply = self.answer_outsider(now, request);
+            return self.outside.host.answered(requester, Ok(reply));
         }
         let is_about_a_lease = matches!(request, MemberRequest::Renew(_) | MemberRequest::TimeLeft(_));
         let number = self.outside.waiters.add_request(now, request, Some(requester));
@@ -26,6 +32,17 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         } else {
             self.route(now, number);
         }
+    }
+
+    fn answer_outsider(&mut self, now: Time, request: MemberRequest) -> MemberReply {
+        let leads = self.leads() && !self.liveness.is_isolated;
+        let outcome = match request {
+            _ if !manages_members::<P>() => Err(Decline::Unsupported),
+            MemberRequest::Join(applicant) if leads => self.on_application(now, applicant),
+            MemberRequest::Scale(wanted) if leads => self.on_scale(now, &wanted),
+            _ => return MemberReply::NotLeader,
+        };
+        outcome.map_or_else(MemberReply::Declined, |()| MemberReply::Changed)
     }
 
     /// Sends the request with this number to the member that handles it.
@@ -75,9 +92,17 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             MemberRequest::Renew(_) | MemberRequest::TimeLeft(_) if self.awaits_inheritance() => {
                 MemberReply::NotLeader
             }
+            // Another member may have applied the grant already. The request is repeated.
+            MemberRequest::Renew(lease) | MemberRequest::TimeLeft(lease)
+                if self.replica.awaits_read()
+                    && matches!(self.lease_time(now, lease), MemberReply::NoLease) =>
+            {
+                MemberReply::NotLeader
+            }
             MemberRequest::Renew(lease) => return self.renew_lease(now, origin, lease),
             MemberRequest::TimeLeft(lease) => self.lease_time(now, lease),
             MemberRequest::Change(change) => return self.queue_change(now, change, origin),
+            MemberRequest::Join(_) | MemberRequest::Scale(_) => MemberReply::Declined(Decline::Unsupported),
             MemberRequest::Reconfigure(change, guard) => {
                 let origin = match origin {
                     Origin::Peer(peer, number) => Origin::OlderPeer(peer, number),
@@ -94,6 +119,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     pub(crate) fn respond(&mut self, origin: Origin, reply: MemberReply) {
         match origin {
             Origin::Here(number) => self.on_reply(number, reply),
+            Origin::Leader => {}
             Origin::Peer(to, number) => self.outside.host.post(to, Envelope::Reply(number, reply)),
             Origin::OlderPeer(to, number) => {
                 self.outside.host.post(to, Envelope::Reply(number, reply.for_older()))

@@ -165,6 +165,10 @@ impl Roster {
         self.table.get(&id.0)
     }
 
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &MemberAttributes> {
+        self.table.values()
+    }
+
     pub(crate) fn has_started(&self, id: NodeId) -> bool {
         self.attributes(id).is_some_and(MemberAttributes::has_started)
     }

@@ -17,6 +17,10 @@ pub struct Settings {
     pub detection: Detection,
     /// Leadership moves to the healthy member with the highest priority.
     pub leader_priority: u64,
+    /// Whether this member, as leader, promotes every learner that has kept up.
+    pub promotes_learners: bool,
+    /// Whether this member, as leader, admits processes at new addresses, and scales on request.
+    pub scales: bool,
     /// How long a client waits for a command, a read barrier or the coordinator.
     pub request_timeout: Duration,
     /// Whether a request that finds no leader waits for one; otherwise it fails at once.
@@ -57,6 +61,8 @@ impl Settings {
             election_timeout,
             detection: Detection::Adaptive,
             leader_priority: 0,
+            promotes_learners: false,
+            scales: false,
             request_timeout: Duration::from_secs(5) + election_timeout * 2,
             waits_for_leader: true,
             status_interval: Duration::from_millis(2),

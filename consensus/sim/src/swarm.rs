@@ -9,6 +9,7 @@ use std::time::Duration;
 use synod_core::{Described as _, NodeId, Order, Rng, Time};
 
 pub use synod_node::Detection;
+use synod_node::manages_members;
 
 use crate::family::{Clocks, Family, Finality};
 use crate::faults::{Cue, FaultKind, FaultSet, Planned};
@@ -106,6 +107,8 @@ pub struct Plan<O> {
     pub older: Vec<NodeId>,
     /// How membership changes are made.
     pub changes: Changes,
+    /// Whether members replace themselves, are promoted and are scaled without an operator.
+    pub is_automatic: bool,
     /// Whether members hold requests until there is a leader, as the server does, or refuse them at once.
     pub waits_for_leader: bool,
     /// How members detect failures.
@@ -124,7 +127,13 @@ impl<O> Plan<O> {
     /// Whether the members may change in this run.
     #[must_use]
     pub fn changes_members(&self) -> bool {
-        self.faults.has(FaultKind::Members) || self.faults.has(FaultKind::Growth)
+        self.faults.has(FaultKind::Members) || self.faults.has(FaultKind::Growth) || self.replaces_wiped()
+    }
+
+    /// Whether disks are wiped in this run, and their members replace themselves.
+    #[must_use]
+    pub fn replaces_wiped(&self) -> bool {
+        self.is_automatic && self.faults.has(FaultKind::Wipe) && !self.victims.is_empty()
     }
 }
 
@@ -288,6 +297,10 @@ pub fn draw<F: Family, S: Subject>(
         liars,
         older,
         changes: if is_requested { Changes::Requested } else { Changes::Direct },
+        is_automatic: is_requested
+            && has_one_history
+            && manages_members::<F::Protocol>()
+            && !seed.is_multiple_of(3),
         waits_for_leader: rng.chance(0.5),
         detection: [Detection::Off, Detection::Fixed, Detection::Adaptive, Detection::Adaptive]
             [rng.below(4) as usize],
@@ -388,6 +401,7 @@ pub fn long_life<F: Family, S: Subject>(
         [FaultKind::Byzantine, FaultKind::Bandwidth, FaultKind::Growth, FaultKind::OlderRelease];
     plan.faults = for_short_runs.into_iter().fold(FaultSet::all(), FaultSet::without);
     plan.changes = Changes::Direct;
+    plan.is_automatic = manages_members::<F::Protocol>() && F::finality(&plan.options) == Finality::Certain;
     // Beats would multiply the events of a year.
     plan.detection = Detection::Off;
     plan.rates = Rates::calm(Duration::from_millis(20), Duration::from_millis(10));

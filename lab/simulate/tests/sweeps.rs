@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_sim::disk::Call;
 use synod_sim::family::Family;
 use synod_sim::faults::FaultSet;
-use synod_sim::swarm::RunOptions;
+use synod_sim::swarm::{RunOptions, draw};
 use synod_sim::sweep::GoOn;
 use synod_sim::trace::Recorder;
 use synod_simulate::store;
@@ -89,6 +89,25 @@ fn what_broke_once_stays_whole() {
     sweep::<synod_sim::families::BackupFamily>("all", 554..555, 40);
     // Only the sender of a snapshot could confirm the decisions after it.
     sweep::<synod_sim::families::PbftFamily>("all", 6..7, 15);
+}
+
+/// Wiped members get their votes back by themselves, through crashes, partitions and further wipes.
+#[test]
+fn wiped_members_replace_themselves() {
+    fn admitted<F: Family>() -> u64 {
+        let options = wishes("wipe,kill,partition,snapshots", 10);
+        let replaces =
+            |seed: &u64| draw::<F, store::StoreSubject>(*seed, &options).is_ok_and(|it| it.replaces_wiped());
+        let run = |seed| {
+            let outcome = store::run::<F>(seed, &options, Recorder::default()).expect("it runs");
+            assert!(outcome.violation.is_none(), "{} seed {seed}: {:?}", F::NAME, outcome.violation);
+            outcome.counts.admitted
+        };
+        (0..1000).filter(replaces).take(12).map(run).sum()
+    }
+    use synod_sim::families::{BackupFamily, MultiPaxosFamily, RaftFamily};
+    let admitted = [admitted::<RaftFamily>(), admitted::<MultiPaxosFamily>(), admitted::<BackupFamily>()];
+    assert!(!admitted.contains(&0), "{admitted:?}");
 }
 
 /// The power fails while files of values are created, written, synced and deleted, and nothing acknowledged is lost.

@@ -48,6 +48,8 @@ impl<F: Family, S: Subject> World<F, S> {
             waits_for_leader: plan.waits_for_leader,
             detection: if node.level < Level::BEATS { Detection::Off } else { plan.detection },
             leader_priority: u64::from(plan.preferred.contains(&id)),
+            promotes_learners: plan.is_automatic && plan.faults.has(FaultKind::Members),
+            scales: plan.is_automatic && !plan.replaces_wiped(),
             status_interval: Duration::ZERO,
             steady_after: self.steady_after(),
             background_budget: BACKGROUND_BUDGET,

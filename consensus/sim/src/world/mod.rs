@@ -7,6 +7,7 @@
 //!
 //! Node, replica, log, recovery and state machine are the production code; the machines around them are simulated.
 
+mod applicants;
 mod callers;
 mod connections;
 mod disks;
@@ -85,6 +86,7 @@ enum Event<F: Family, S: Subject> {
     Fault(usize),
     Strike { number: usize, node: NodeId },
     Operator,
+    Applicant(applicants::Step),
     Mend(nemesis::Mending),
 }
 
@@ -115,6 +117,8 @@ pub struct Counts {
     pub handshakes: u64,
     /// Membership requests that were answered as done.
     pub changes_granted: u64,
+    /// Machines without data that joined by themselves.
+    pub admitted: u64,
     /// Members that stopped because they were removed.
     pub departed: u64,
     /// Torn batches that recovery found.
@@ -143,6 +147,8 @@ pub struct World<F: Family, S: Subject> {
     /// The number of attempts to connect.
     attempts: u64,
     membership: requests::Membership,
+    /// The machine at each address whose first one was wiped.
+    occupants: BTreeMap<NodeId, NodeId>,
     subject: S,
     clients: Clients<S>,
     /// The connection of each watcher: the replica and its incarnation.
@@ -235,6 +241,7 @@ impl<F: Family, S: Subject> World<F, S> {
             byte_takes: [chunk_byte_takes / 64, chunk_byte_takes],
             attempts: 0,
             membership: requests::Membership::founded_by(plan.nodes),
+            occupants: BTreeMap::new(),
             clients,
             watchers: Vec::new(),
             subject: S::new::<F>(config, &plan),
@@ -399,6 +406,7 @@ impl<F: Family, S: Subject> World<F, S> {
             Event::Fault(number) => self.fault_is_due(number),
             Event::Strike { number, node } => self.carry_out(number, Some(node)),
             Event::Operator => self.look_in(),
+            Event::Applicant(step) => self.step_applicant(step),
             Event::Mend(mending) => self.mend(mending),
         }
     }

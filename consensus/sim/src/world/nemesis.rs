@@ -50,7 +50,7 @@ pub(super) const VOTERS_MAX: usize = 7;
 impl<F: Family, S: Subject> World<F, S> {
     fn resolve(&self, target: Target) -> Option<NodeId> {
         let draw = match target {
-            Target::Node(node) => return Some(node),
+            Target::Node(node) => return Some(self.occupant(node)),
             Target::Leader(draw) => match self.leader() {
                 Some(leader) => return Some(leader),
                 None => draw,
@@ -296,6 +296,11 @@ impl<F: Family, S: Subject> World<F, S> {
                 self.report_as_gone(id, lasts);
             }
             Fault::Upgrade { may_roll_back, down, .. } => self.change_release(id, may_roll_back, down),
+            Fault::Harm { damage: Damage::Wiped, down, .. }
+                if self.plan.replaces_wiped() && (self.operator.is_none() || self.voters().contains(&id)) =>
+            {
+                self.wipe_and_apply(id, down)
+            }
             Fault::Harm { damage, down, .. } => self.harm(id, kind, damage, down),
             _ => {}
         }

@@ -84,6 +84,8 @@ pub(crate) enum Joined {
     Directly,
     /// By a membership request.
     Requested,
+    /// By applying to the leader.
+    Applied,
 }
 
 /// The code under test: the node that a server runs.

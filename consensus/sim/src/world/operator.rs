@@ -4,7 +4,8 @@
 //! do, and an operator replaces them. Once a minute the simulated operator asks the leader to replace lost
 //! machines, and switches off those that are no longer members. While one disk is lost, corrupted, failing or
 //! about to fail, no other one is hit; none is hit while a voter is down; and no member is removed meanwhile:
-//! three replicas do not tolerate two losses at once. All other faults may coincide.
+//! three replicas do not tolerate two losses at once. All other faults may coincide. A wiped machine gets an hour
+//! to replace itself, where the protocol allows that.
 //!
 //! The operator also keeps statistics: the replaced machines, and the longest time without a decision.
 
@@ -118,7 +119,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let due = operator.since.iter().find(|(id, since)| {
             let node = &self.nodes[id.0 as usize - 1];
             let is_useless = node.health != Health::Fine || node.disk.is_failing();
-            is_useless || now.since(*since) >= REPLACED_AFTER
+            let replaces_itself = self.occupant(*id) != *id;
+            is_useless && !replaces_itself || now.since(*since) >= REPLACED_AFTER
         });
         let leader = self.leader().filter(|leader| self.paused(*leader).is_none());
         if let (Some((lost, _)), Some(leader)) = (due.copied(), leader)

@@ -164,13 +164,16 @@ impl<F: Family, S: Subject> World<F, S> {
         let end = began + self.plan.answer * LIVENESS_ELECTIONS_MAX;
         while self.now < end && self.violation.is_none() {
             self.run_until((self.now + self.plan.answer / 8).min(end));
-            if self.is_recovered(core) && self.untold().is_empty() {
+            if self.is_recovered(core) && self.untold().is_empty() && self.unreplaced().is_empty() {
                 let took = self.now.since(began);
                 self.calling = Calling::No;
                 self.run_until(self.now + self.plan.answer * 3);
                 self.compare(core);
                 return Recovery::After(took);
             }
+        }
+        if self.is_recovered(core) && !self.unreplaced().is_empty() {
+            self.broken(("a wiped member is replaced", format!("{:?} have no vote", self.unreplaced())));
         }
         if self.violation.is_none() && self.is_recovered(core) {
             self.broken(("a removed member is told", format!("{:?} still run", self.untold())));
@@ -209,7 +212,7 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// Whether a machine can be part of the core: neither it nor its disk is lost.
-    fn is_sound(&self, node: &super::Node<F, S>) -> bool {
+    pub(super) fn is_sound(&self, node: &super::Node<F, S>) -> bool {
         node.health == Health::Fine && !node.harmed
     }
 

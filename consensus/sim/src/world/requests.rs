@@ -63,6 +63,9 @@ impl<F: Family, S: Subject> World<F, S> {
                 let twin = self.addition(Some(first.member()), true, draw);
                 vec![first, twin]
             }
+            (7, ..) if self.plan.is_automatic && members.voters.len() > 2 => {
+                return self.scale_down(&members, draw >> 8);
+            }
             (.., Some(voter)) if members.voters.len() > 2 => vec![Edit::Remove(voter)],
             _ => return,
         };
@@ -76,6 +79,10 @@ impl<F: Family, S: Subject> World<F, S> {
         let Some((_, members)) = self.any_open(draw) else { return };
         let edit = match members.learners.first() {
             _ if members.voters.len() >= voters => return,
+            _ if self.plan.is_automatic && self.nodes.len() < voters => {
+                let id = self.new_applicant(std::time::Duration::ZERO);
+                return self.fault(Some(id), FaultKind::Growth, Lasts::AMoment, || "applies".to_owned());
+            }
             Some(learner) => Edit::Promote(*learner),
             None if self.nodes.len() + 2 < MACHINES_MAX => self.addition(None, true, draw),
             None => return,
@@ -178,6 +185,9 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         self.counts.departed += 1;
         self.take_down(id);
+        if self.plan.replaces_wiped() && !self.plan.faults.has(FaultKind::Members) {
+            self.succeed(id, self.plan.election / 4);
+        }
     }
 
     /// Removed members that still run, although the cluster knows them and they know one of its voters.

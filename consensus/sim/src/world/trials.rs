@@ -29,6 +29,9 @@ impl<F: Family, S: Subject> World<F, S> {
         if !is_whole || self.ledger.judging() != Judging::Places {
             return;
         }
+        if self.plan.replaces_wiped() && self.has_requests() {
+            self.impersonate();
+        }
         // An adaptive detector and a preferred member may both replace a leader sooner.
         if self.plan.detection != Detection::Adaptive && self.plan.preferred.is_empty() {
             self.pause_the_leader();

@@ -1,0 +1,81 @@
+//! The replicated state of replacements and of scaling, so that any leader continues what another began.
+//!
+//! Both are entries of the table of members, under keys that no member has. They have peer URLs and no client URLs, like
+//! an addition that timed out, so every release stores them and older ones ignore them.
+
+use synod_core::{MemberAttributes, NodeCommand, NodeId};
+
+use crate::roster::Roster;
+
+const FOR_VOTER: &str = "vacancy for voter ";
+const FOR_LEARNER: &str = "vacancy for learner ";
+/// The key of the peer URLs that the cluster was last scaled to.
+const WANTED: NodeId = NodeId(u64::from_be_bytes(*b"wanted.."));
+
+/// An address that is promised to a new member. There is at most one for each address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Vacancy {
+    /// The address.
+    pub peer_urls: Vec<String>,
+    /// The new member.
+    pub successor: NodeId,
+    /// Whether it is promoted once it has caught up.
+    pub has_vote: bool,
+}
+
+impl Vacancy {
+    /// The vacancy in an entry of the table of members, if it is one.
+    #[must_use]
+    pub fn read(stored: &MemberAttributes) -> Option<Vacancy> {
+        let voter = stored.name.strip_prefix(FOR_VOTER);
+        let id = voter.or(stored.name.strip_prefix(FOR_LEARNER)).filter(|_| !stored.has_started())?;
+        let successor = NodeId(u64::from_str_radix(id, 16).ok()?);
+        Some(Vacancy { peer_urls: stored.peer_urls.clone(), successor, has_vote: voter.is_some() })
+    }
+
+    /// FNV-1a of the address.
+    fn key(&self) -> NodeId {
+        let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        NodeId(self.peer_urls.join(",").bytes().fold(0xcbf2_9ce4_8422_2325, step))
+    }
+
+    pub(crate) fn store(&self) -> NodeCommand {
+        let name = format!("{}{:x}", if self.has_vote { FOR_VOTER } else { FOR_LEARNER }, self.successor.0);
+        entry(self.key(), name, &self.peer_urls)
+    }
+
+    pub(crate) fn delete(&self) -> NodeCommand {
+        NodeCommand::Forget(self.key())
+    }
+}
+
+pub(crate) fn store_wanted(peer_urls: &[String]) -> NodeCommand {
+    entry(WANTED, "wanted members".to_owned(), peer_urls)
+}
+
+fn entry(key: NodeId, name: String, peer_urls: &[String]) -> NodeCommand {
+    NodeCommand::Publish(
+        key,
+        MemberAttributes { name, client_urls: Vec::new(), peer_urls: peer_urls.to_vec() },
+    )
+}
+
+pub(crate) fn overlap(urls: &[String], others: &[String]) -> bool {
+    urls.iter().any(|url| others.contains(url))
+}
+
+impl Roster {
+    pub(crate) fn vacancies(&self) -> impl Iterator<Item = Vacancy> {
+        self.entries().filter_map(Vacancy::read)
+    }
+
+    /// The peer URLs that the cluster was last scaled to.
+    pub(crate) fn wanted(&self) -> Option<&[String]> {
+        self.attributes(WANTED).map(|stored| stored.peer_urls.as_slice())
+    }
+
+    /// The member that has one of these peer URLs.
+    pub(crate) fn member_at(&self, peer_urls: &[String]) -> Option<NodeId> {
+        self.in_force().all().find(|id| overlap(self.addresses(*id), peer_urls))
+    }
+}

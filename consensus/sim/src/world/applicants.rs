@@ -1,0 +1,166 @@
+//! Machines without data that join by themselves, and scaling.
+//!
+//! A wiped machine continues as a new one at the same address, and applies until it is a member. It may be wiped again
+//! meanwhile, and sometimes the old disk was only detached, and returns.
+
+use std::time::Duration;
+
+use synod_core::{Members, NodeId, Protocol as _};
+use synod_node::{Applicant, MemberRequest};
+
+use super::nemesis::MACHINES_MAX;
+use super::{Event, Health, Joined, Loss, World};
+use crate::family::Family;
+use crate::faults::{Cue, FaultKind};
+use crate::network::NODES_MAX;
+use crate::subject::Subject;
+use crate::trace::{Lasts, What};
+
+/// How often a request to scale is repeated.
+const SCALE_REPEATS: u32 = 24;
+
+pub(super) enum Step {
+    Apply(NodeId),
+    /// This machine's disk is attached again.
+    Return(NodeId),
+    /// A request for these peer URLs, and the number of its repeats.
+    Scale(Vec<String>, u32),
+}
+
+impl<F: Family, S: Subject> World<F, S> {
+    /// The machine that now stands where this one stood.
+    pub(super) fn occupant(&self, id: NodeId) -> NodeId {
+        self.occupants.get(&self.nodes[id.0 as usize - 1].address).copied().unwrap_or(id)
+    }
+
+    /// Gives a machine an empty disk.
+    pub(super) fn wipe_and_apply(&mut self, id: NodeId, down: Duration) {
+        if self.nodes.len() + 2 >= if self.operator.is_some() { NODES_MAX } else { MACHINES_MAX } {
+            return;
+        }
+        self.fault(Some(id), FaultKind::Wipe, Lasts::AMoment, || {
+            "the disk is replaced by an empty one".to_owned()
+        });
+        if self.node(id).has_published && self.operator.is_none() && self.rng.chance(0.25) {
+            let at = self.now + self.rng.span(down, down + self.plan.election * 3);
+            self.events.push(at, Event::Applicant(Step::Return(id)));
+        }
+        self.succeed(id, down);
+    }
+
+    /// Ends a machine, and lets a new one apply at its address.
+    pub(super) fn succeed(&mut self, old: NodeId, after: Duration) {
+        self.detach(old);
+        let (id, address) = (self.new_applicant(after), self.node(old).address);
+        self.node(id).address = address;
+        self.occupants.insert(address, id);
+    }
+
+    fn detach(&mut self, id: NodeId) {
+        self.crash(id, Some(Loss::Nothing), Duration::ZERO);
+        self.node(id).health = Health::Dead("its disk is gone".to_owned());
+    }
+
+    /// A machine with an address of its own.
+    pub(super) fn new_applicant(&mut self, after: Duration) -> NodeId {
+        let id = NodeId(self.nodes.len() as u64 + 1);
+        self.add_machine(id, Joined::Applied);
+        self.node(id).held_down = true;
+        self.events.push(self.now + after, Event::Applicant(Step::Apply(id)));
+        id
+    }
+
+    /// Asks for a cluster of some of these voters.
+    pub(super) fn scale_down(&mut self, members: &Members, draw: u64) {
+        let kept: Vec<NodeId> = members.voters.iter().copied().skip(1 + draw as usize % 2).collect();
+        self.fault(None, FaultKind::Members, Lasts::AMoment, || format!("the cluster is scaled to {kept:?}"));
+        let urls = kept.into_iter().flat_map(|id| self.node(id).urls()).collect();
+        self.step_applicant(Step::Scale(urls, SCALE_REPEATS));
+    }
+
+    pub(super) fn step_applicant(&mut self, step: Step) {
+        let again = self.now + self.plan.election / 4;
+        match step {
+            Step::Apply(id) if self.node(id).health == Health::Fine => {
+                if !self.enter(id) {
+                    let urls = self.node(id).urls();
+                    self.apply(id, urls);
+                    self.events.push(again, Event::Applicant(step));
+                }
+            }
+            Step::Return(id) if self.epoch == 0 => {
+                self.detach(self.occupant(id));
+                self.recorder.note(self.now, Some(id), || What::Fault("its old disk is back".to_owned()));
+                let node = self.node(id);
+                node.health = Health::Fine;
+                let address = node.address;
+                self.occupants.insert(address, id);
+                self.start(id);
+            }
+            Step::Scale(urls, repeats @ 1..) if self.epoch == 0 => {
+                self.ask_leaders(&MemberRequest::Scale(urls.clone()));
+                self.events.push(again, Event::Applicant(Step::Scale(urls, repeats - 1)));
+            }
+            Step::Apply(_) | Step::Return(_) | Step::Scale(..) => {}
+        }
+    }
+
+    /// Starts an applicant if the leader has made it a member.
+    fn enter(&mut self, id: NodeId) -> bool {
+        let leader = self.leader().and_then(|leader| self.node(leader).running.as_ref());
+        let members = leader.map(|running| running.replica().protocol().members_in_force());
+        let Some(members) = members.filter(|members| members.contains(id)) else { return false };
+        self.counts.admitted += 1;
+        self.introduce(id, &members);
+        self.bring_up(id);
+        self.cue(Cue::Members, id);
+        true
+    }
+
+    fn apply(&mut self, id: NodeId, peer_urls: Vec<String>) {
+        self.ask_leaders(&MemberRequest::Join(Applicant {
+            id,
+            name: String::new(),
+            peer_urls,
+            is_verified: true,
+        }));
+    }
+
+    /// Deposed leaders are asked, too.
+    fn ask_leaders(&mut self, request: &MemberRequest) {
+        for id in (1..=self.nodes.len() as u64).map(NodeId) {
+            let leads =
+                self.node(id).running.as_ref().is_some_and(|it| it.member.standing().leader == Some(id));
+            if leads && self.paused(id).is_none() {
+                self.with(id, |member, now| member.request(now, request.clone(), None));
+            }
+        }
+    }
+
+    /// The sound machines that stand in for a wiped voter, and have no vote.
+    pub(super) fn unreplaced(&self) -> Vec<NodeId> {
+        let voters = self.voters();
+        let lacks_vote = |id: &NodeId| self.is_sound(&self.nodes[id.0 as usize - 1]) && !voters.contains(id);
+        // Operators may have removed them.
+        self.occupants
+            .values()
+            .copied()
+            .filter(|_| !self.plan.faults.has(FaultKind::Members))
+            .filter(lacks_vote)
+            .collect()
+    }
+
+    /// In a healthy cluster, a second process claims the address of each voter.
+    pub(super) fn impersonate(&mut self) {
+        for voter in self.voters() {
+            let id = NodeId(self.nodes.len() as u64 + 1);
+            self.add_machine(id, Joined::Applied);
+            let urls = self.node(voter).urls();
+            self.apply(id, urls);
+            self.run_for(self.plan.election);
+            if !self.voters().contains(&voter) {
+                return self.broken(("a live member is never replaced", format!("{voter:?} was removed")));
+            }
+        }
+    }
+}
