@@ -116,9 +116,9 @@ fn places(name: &str, content: &[u8]) -> Vec<usize> {
     places
 }
 
-/// Whether a start does not need a file: `applied` repeats what the log contains, with more precision.
+/// Whether a start does not need a file: `applied` repeats what the log contains, and `identity` has a copy.
 fn is_dispensable(file: &str) -> bool {
-    file == "lock" || file == "applied" || file.ends_with(".tmp")
+    file == "lock" || file.starts_with("identity") || file == "applied" || file.ends_with(".tmp")
 }
 
 /// A file truncated at any offset causes an error with its name, unless the removed part was empty.
@@ -216,7 +216,7 @@ fn replaced() {
         refuse("a link to nothing", &|path| symlink(outside.path().join("nothing"), path).expect("linked"));
         assert!(!outside.path().join("nothing").exists(), "{file}: a link was followed");
     }
-    for file in ["identity", &log, &snapshot] {
+    for file in [&log, &snapshot] {
         let empty = spoil(&specimen, file, "emptied", |path| fs::write(path, "").expect("written"));
         assert_ne!(empty, Outcome::Whole, "{file} emptied");
     }
@@ -275,9 +275,9 @@ fn swapped() {
         fs::write(path, specimen.content(&snapshot)).expect("written")
     });
     must_refuse(&specimen, &snapshot, "is damaged", |path| fs::write(path, &content).expect("written"));
-    must_refuse(&specimen, "identity", "is damaged", |path| {
-        fs::write(path, &content[..4096]).expect("written")
-    });
+    let repaired =
+        specimen.spoilt(|data| fs::write(data.join("identity"), &content[..4096]).expect("written"));
+    assert_eq!(repaired, Outcome::Whole);
 
     let later = "snapshot-00000000ffffffff";
     // Alone, it is not the snapshot that the log is based on; in addition to that one, it does no harm.

@@ -267,6 +267,12 @@ impl BatchHeader {
     }
 }
 
+/// The owner of the segment that begins with these bytes, if its header is intact.
+#[must_use]
+pub fn owner(start: &[u8]) -> Option<Identity> {
+    Header::decode(start.first_chunk()?).ok().map(|header| header.identity)
+}
+
 /// Whether these bytes are a valid header, sealed for `offset`.
 fn is_header_of(bytes: &[u8], salt: u32, offset: usize) -> bool {
     bytes[36..40] == BATCH_MAGIC && u32_at(bytes, 32) == batch_header_sum(bytes, salt, offset as u64)

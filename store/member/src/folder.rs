@@ -2,7 +2,7 @@
 //!
 //! It is a short text with a checksum, replaced atomically by renaming a synced copy. It contains the ids of cluster
 //! and member, the initial members, and the last known addresses and feature levels, so that a restart needs no
-//! `--initial-...` flags and is not misled by outdated ones.
+//! `--initial-...` flags and is not misled by outdated ones. `identity.copy` stands in if it is damaged or missing.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -37,7 +37,7 @@ pub enum FolderError {
     },
     /// The file is damaged.
     #[error(
-        "{path} is damaged ({what}): restore it from a copy; it identifies the member that owns this directory"
+        "{path} is damaged ({what}): it identifies the member that owns this directory; restore it from a copy, or replace the member (--auto-replace)"
     )]
     Damaged {
         /// The path.
@@ -83,11 +83,26 @@ impl Membership {
     /// The identity in the folder's file, if it has one.
     ///
     /// # Errors
-    /// If the file cannot be read, or is damaged.
+    /// If the file cannot be read, or is damaged and has no intact copy.
     pub(crate) fn read(paths: &Paths) -> Result<Option<Membership>, FolderError> {
-        let path = paths.identity.clone();
-        let Some(text) = read(&path)? else { return Ok(None) };
-        parse(&text, paths).map(Some).map_err(|what| FolderError::Damaged { path, what })
+        let copy = || Membership::read_file(&paths.identity_copy()?, paths).ok()?;
+        match Membership::read_file(&paths.identity, paths) {
+            // The copy is written second, and older releases do not write it.
+            Ok(None) | Err(FolderError::Damaged { .. }) if let Some(copy) = copy() => {
+                Ok(Some(copy.after_unknown_runs()))
+            }
+            other => other,
+        }
+    }
+
+    /// The identity in one of the two files.
+    pub(crate) fn read_file(path: &Path, paths: &Paths) -> Result<Option<Membership>, FolderError> {
+        let Some(text) = read(path)? else { return Ok(None) };
+        let body = verified(&text).map_err(|what| FolderError::Damaged { path: path.to_owned(), what })?;
+        // An intact file that is not understood is of a later release, and must not be repaired.
+        parse(&body, paths)
+            .map(Some)
+            .map_err(|what| FolderError::Mismatch(format!("{}: {what}", path.display())))
     }
 
     /// Whether the folder belongs to a member already.
@@ -121,11 +136,16 @@ impl Membership {
         all
     }
 
-    /// Writes the file durably. The folder must be locked.
+    /// Writes the file and its copy durably. The folder must be locked.
     ///
     /// # Errors
     /// If the write may have failed.
     pub(crate) fn save(&self) -> Result<(), FolderError> {
+        self.save_as(&self.paths.identity)?;
+        self.paths.identity_copy().map_or(Ok(()), |copy| self.save_as(&copy))
+    }
+
+    fn save_as(&self, path: &Path) -> Result<(), FolderError> {
         let fresh = self.paths.identity.with_extension("new");
         let fail = |action| {
             let path = fresh.clone();
@@ -144,7 +164,7 @@ impl Membership {
             .map_err(fail("creating"))?;
         file.write_all(self.text().as_bytes()).map_err(fail("writing"))?;
         file.sync_all().map_err(fail("syncing"))?;
-        fs::rename(&fresh, &self.paths.identity).map_err(fail("renaming"))?;
+        fs::rename(&fresh, path).map_err(fail("renaming"))?;
         File::open(&self.paths.state)
             .and_then(|folder| folder.sync_all())
             .map_err(fail("syncing the directory of"))
@@ -187,7 +207,9 @@ fn read(path: &Path) -> Result<Option<String>, FolderError> {
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(fail(error)),
-        Ok(found) if !found.is_file() => return Err(damaged("it is not a regular file")),
+        Ok(found) if !found.is_file() => {
+            return Err(FolderError::Mismatch(format!("{} is not a regular file", path.display())));
+        }
         Ok(found) if found.len() > FILE_BYTES_MAX => return Err(damaged("it is too long")),
         Ok(_) => {}
     }
@@ -200,7 +222,8 @@ fn parse_urls(text: &str) -> Result<Vec<Address>, String> {
     urls.map_err(|wrong| wrong.to_string())
 }
 
-fn parse(text: &str, paths: &Paths) -> Result<Membership, String> {
+/// The text before its checksum, if that matches.
+fn verified(text: &str) -> Result<String, String> {
     let (body, sum) = text
         .strip_suffix('\n')
         .and_then(|text| text.rsplit_once("\nsum "))
@@ -209,6 +232,10 @@ fn parse(text: &str, paths: &Paths) -> Result<Membership, String> {
     if u32::from_str_radix(sum, 16) != Ok(crc32c::crc32c(body.as_bytes())) {
         return Err("the checksum does not match".to_owned());
     }
+    Ok(body)
+}
+
+fn parse(body: &str, paths: &Paths) -> Result<Membership, String> {
     let mut lines = body.lines();
     match lines.next() {
         Some(FIRST_LINE | FIRST_LINE_FLAT) => {}
@@ -296,7 +323,7 @@ mod tests {
             was_known: true,
         };
         let text = membership.text();
-        let parse = |text: &str| parse(text, &Paths::default());
+        let parse = |text: &str| parse(&verified(text)?, &Paths::default());
         assert_eq!(parse(&text).expect("it is whole"), membership);
         for at in 0..text.len() {
             assert!(parse(&text[..at]).is_err(), "cut at {at}");

@@ -17,6 +17,9 @@ use crate::layout::Paths;
 /// Command numbers reserved for one run of a member, so that later runs use others.
 const NUMBERS_PER_RUN: u64 = 1 << 40;
 
+/// The runs that an outdated or lost identity file may not have counted.
+const UNKNOWN_RUNS: u64 = 1 << 12;
+
 impl Membership {
     /// The identity in the folder's file, or that of a new cluster by the settings. Does not write anything: see
     /// [`Membership::save`].
@@ -79,14 +82,21 @@ impl Membership {
         all
     }
 
-    /// Whether the cluster's id is the one for this token.
-    fn was_founded_with(&self, token: &str) -> bool {
+    /// This identity with command numbers beyond those of runs that it does not know of.
+    pub(crate) fn after_unknown_runs(self) -> Membership {
+        Membership { first_number: number_after(self.first_number) + UNKNOWN_RUNS * NUMBERS_PER_RUN, ..self }
+    }
+
+    /// Whether the ID of the cluster, or of an initial member, is the one for this token.
+    pub(crate) fn was_founded_with(&self, token: &str) -> bool {
         let members = self.founders.iter().map(|(_, name, urls)| (name.clone(), urls.clone())).collect();
         let founded = InitialCluster { token: token.to_owned(), members };
         let is_own = |cluster| {
             Membership { cluster, ..self.clone() }.beginning_with(self.began_with).cluster == self.cluster
         };
-        is_own(founded.cluster_id()) || is_own(founded.former_cluster_id())
+        is_own(founded.cluster_id())
+            || is_own(founded.former_cluster_id())
+            || self.founders.iter().any(|(id, name, _)| founded.member_id(name) == Some(*id))
     }
 
     /// The identity of a member that was added to a running cluster, for a new folder.

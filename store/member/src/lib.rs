@@ -10,6 +10,7 @@
 //! | [`contract`] | the table of each protocol's guarantees |
 //! | `member` | start and shutdown |
 //! | `layout`, `folder`, `identity`, `open` | the data directory, whose it is, and what a replica starts with |
+//! | `replace` | joining without data, and scaling |
 //! | `pacing` | when watchers are woken |
 //! | `node` | the store as a service of [`synod::engine`], which has the event loop, the disk threads and the peers |
 //! | [`recover`], [`restore`] | recovery of a lost cluster's data, and a new cluster from a snapshot |
@@ -17,6 +18,8 @@
 pub mod config;
 pub mod contract;
 
+#[cfg(test)]
+mod cold_reads;
 mod error;
 mod flag;
 mod folder;
@@ -31,6 +34,7 @@ mod open;
 mod pacing;
 pub mod protocol;
 pub mod recover;
+mod replace;
 pub mod restore;
 mod take_over;
 
@@ -38,3 +42,4 @@ pub use error::MemberError;
 pub use folder::FolderError;
 pub use layout::has_member;
 pub use member::{Member, Stopper};
+pub use replace::scale::{Scaled, scale};

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use synod::engine::{self, AppliedFile, Detection, Parts, recovered};
 use synod_core::Config;
 use synod_front::backend::{self, Backend, MemberInfo};
@@ -38,6 +39,7 @@ use crate::node::space::{self, Sealer};
 use crate::node::{Handle, chores, corruption, joining};
 use crate::open::{Opened, open, options_of};
 use crate::protocol::{self, Job, Served};
+use crate::replace::{self, desk::Desk};
 
 use crate::{recover, take_over};
 
@@ -112,26 +114,42 @@ fn run(
     ready: oneshot::Sender<()>,
     stopped: watch::Receiver<bool>,
 ) -> Result<(), MemberError> {
-    let runtime = runtime::Builder::new_current_thread().enable_all().build().map_err(MemberError::Start)?;
-    let outcome = settings.protocol.run(Serve { runtime: &runtime, settings, ready, stopped });
-    // Only tasks without a result are left.
-    runtime.shutdown_background();
-    outcome
+    let ready = Arc::new(Mutex::new(Some(ready)));
+    let attempt = |loss| {
+        let runtime =
+            runtime::Builder::new_current_thread().enable_all().build().map_err(MemberError::Start)?;
+        let (ready, stopped) = (ready.clone(), stopped.clone());
+        let outcome = settings.protocol.run(Serve { runtime: &runtime, settings, ready, stopped, loss });
+        // Only tasks without a result are left.
+        runtime.shutdown_background();
+        outcome
+    };
+    match attempt(None) {
+        // An operator has just removed it.
+        Err(MemberError::Removed) if ready.lock().is_none() => Err(MemberError::Removed),
+        Err(loss) if replace::may_cure(settings, &loss) => attempt(Some(loss)),
+        outcome => outcome,
+    }
 }
+
+/// Taken when the member serves clients for the first time.
+type Ready = Arc<Mutex<Option<oneshot::Sender<()>>>>;
 
 /// [`serve`] for the protocol of the settings.
 struct Serve<'a> {
     runtime: &'a Runtime,
     settings: &'a Settings,
-    ready: oneshot::Sender<()>,
+    ready: Ready,
     stopped: watch::Receiver<bool>,
+    /// Why the data directory cannot be used, if an earlier attempt has shown that.
+    loss: Option<MemberError>,
 }
 
 impl Job for Serve<'_> {
     type Output = Result<(), MemberError>;
 
     fn run<P: Served>(self) -> Self::Output {
-        self.runtime.block_on(serve::<P>(self.settings, self.ready, self.stopped))
+        self.runtime.block_on(serve::<P>(self.settings, self.ready, self.stopped, self.loss))
     }
 }
 
@@ -158,8 +176,9 @@ fn limits_of(settings: &Settings, place: usize) -> Limits {
 /// Runs a member with one protocol until it ends.
 async fn serve<P: Served>(
     settings: &Settings,
-    ready: oneshot::Sender<()>,
+    ready: Ready,
     mut stopped: watch::Receiver<bool>,
+    loss: Option<MemberError>,
 ) -> Result<(), MemberError> {
     for remark in &settings.remarks {
         tracing::warn!("{remark}");
@@ -168,6 +187,11 @@ async fn serve<P: Served>(
     let security = Arc::new(security);
     let client_tls = settings.tls.clients.as_ref().map(|tls| tls.files()?.open()).transpose();
     let client_tls = client_tls.map_err(MemberError::Tls)?.map(|side| Arc::new(TlsPort::new(side, "client")));
+    // Before the client ports open: a client is better refused than kept waiting.
+    let admitted = tokio::select! {
+        admitted = replace::prepare::<P>(settings, &security, loss) => admitted?,
+        _ = stopped.wait_for(|stop| *stop) => return Ok(()),
+    };
     let clients = listen_all(settings, "listen-client-urls", &settings.ports.clients, client_tls.as_ref())?;
     let port = clients.iter().find_map(|client| client.listener.port()).unwrap_or_default();
     let http = listen_all(settings, "listen-client-http-urls", &settings.ports.http, client_tls.as_ref())?;
@@ -176,9 +200,12 @@ async fn serve<P: Served>(
     let lock = LayoutLock::take(&settings.data_dir)?;
     layout::settle(&settings.data_dir, &lock)?;
     take_over::restored::<P>(settings, &lock)?;
-    let membership = tokio::select! {
-        found = joining::find(settings, &security) => found?,
-        _ = stopped.wait_for(|stop| *stop) => return Ok(()),
+    let membership = match admitted {
+        Some(membership) => membership,
+        None => tokio::select! {
+            found = joining::find(settings, &security) => found?,
+            _ = stopped.wait_for(|stop| *stop) => return Ok(()),
+        },
     };
     let decoding = Decoding::default();
     let Opened { membership, mut log, recovery, files } = open::<P>(settings, membership, &decoding)?;
@@ -231,6 +258,8 @@ async fn serve<P: Served>(
         detection: if timing.is_election_timeout_set { Detection::Fixed } else { Detection::Adaptive },
         leader_priority: protocol::leader_priority(&settings.protocol_flags)
             .map_err(|wrong| MemberError::Options(wrong.to_string()))?,
+        promotes_learners: settings.auto_promote,
+        scales: settings.auto_scale,
         request_timeout: P::patience(&settings.protocol_flags) + timing.election_timeout * 2,
         attributes: Some(attributes(settings, &membership, port)),
         first_number: membership.first_number,
@@ -239,7 +268,8 @@ async fn serve<P: Served>(
     };
     // Other protocols check or merge a peer's snapshot, and may not restore it.
     let adopts_snapshots = P::HAS_ONE_ORDER && P::PEERS_ARE_HONEST;
-    let pages = node.clone();
+    let (pages, desk) = (node.clone(), Arc::new(Desk::new(settings, &membership, &security)));
+    let _uploader = crate::node::backup::start(settings, &node, &machine)?;
     let parts = Parts::<P, _> {
         name: settings.name.clone(),
         identity: synod_net::Identity {
@@ -250,7 +280,7 @@ async fn serve<P: Served>(
             security: security.clone(),
         },
         listeners: peers,
-        pages: Box::new(move |path, query| pages.page(path, query)),
+        pages: Box::new(move |path, query| pages.page(&desk, path, query)),
         config,
         settings: node_settings,
         peers: known_peers(&membership),
@@ -380,12 +410,7 @@ fn serve_clients(
 }
 
 /// Starts the background tasks of the node; they end when the set is dropped.
-fn start_chores(
-    settings: &Settings,
-    node: &Handle,
-    client_port: u16,
-    ready: oneshot::Sender<()>,
-) -> JoinSet<()> {
+fn start_chores(settings: &Settings, node: &Handle, client_port: u16, ready: Ready) -> JoinSet<()> {
     let mut chores = JoinSet::new();
     let (mut published, addresses) =
         (node.engine().signals(), texts(&settings.ports.clients, client_port).join(","));
@@ -397,7 +422,7 @@ fn start_chores(
             tracing::info!(version = synod_front::service::ETCD_VERSION, "enabled capabilities for version");
             tracing::info!(address = addresses, "ready to serve client requests");
             // The receiver may be gone.
-            let _ = ready.send(());
+            let _ = ready.lock().take().map(|ready| ready.send(()));
         }
     });
     chores.spawn(chores::keep_quota(node.clone(), settings.upkeep.quota_bytes.unwrap_or(0)));
@@ -447,7 +472,7 @@ fn listen_at(settings: &Settings, flag: &str, address: &Address) -> Result<Liste
     listener.map_err(|source| MemberError::Listen { address: format!("{address} (--{flag})"), source })
 }
 
-fn listen_peers(settings: &Settings) -> Result<Vec<PeerListener>, MemberError> {
+pub(crate) fn listen_peers(settings: &Settings) -> Result<Vec<PeerListener>, MemberError> {
     let listen = |address: &Address| {
         let listener = listen_at(settings, "listen-peer-urls", address)?;
         Ok(PeerListener { listener, is_tls: address.scheme.is_tls() })

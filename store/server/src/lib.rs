@@ -10,6 +10,7 @@ mod logging;
 mod notify;
 pub mod proxy;
 pub mod recover;
+pub mod scale;
 pub mod serve;
 
 use std::process::ExitCode;

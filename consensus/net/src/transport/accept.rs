@@ -66,7 +66,11 @@ async fn secure(stream: Accepted, is_tls: bool, address: &str, shared: &Shared) 
     };
     let members = {
         let peers = shared.peers.read();
-        peers.values().flat_map(|peer| peer.talk.addresses.iter().map(|known| known.host.clone())).collect()
+        peers
+            .values()
+            .flat_map(|peer| peer.talk.addresses.iter().map(|known| known.host.clone()))
+            .chain(shared.inbound.expected_hosts())
+            .collect()
     };
     match shared.identity.security.accept(socket, address, ip, members).await? {
         Some(stream) => serve(stream, address, shared).await,
@@ -86,14 +90,19 @@ async fn serve(
         Greeting::Http => return pages::answer(stream, buffer, shared.inbound.as_ref()).await,
         Greeting::Nothing => return Ok(()),
     };
+    if shared.inbound.intercept(&hello.greeting()) {
+        return Ok(());
+    }
     let identity = &shared.identity;
     let mut objection = hello.objection(identity.me, identity.cluster, identity.protocol);
-    if objection.is_none() {
+    // A removed member must learn of it, also if all members that it knew have been replaced at their addresses.
+    let is_of_cluster = hello.objection(hello.to, identity.cluster, identity.protocol).is_none();
+    if is_of_cluster && hello.from.member != identity.me {
         let (answer, admitted) = oneshot::channel();
         shared.inbound.admit(hello.greeting(), answer);
         // Without an answer the member is stopping.
         let Ok(admitted) = admitted.await else { return Ok(()) };
-        objection = admitted.err().map(|rejection| rejection.to_string());
+        objection = admitted.err().map(|rejection| rejection.to_string()).or(objection);
     }
     if let Some(why) = objection {
         let addresses = hello.greeting().addresses;

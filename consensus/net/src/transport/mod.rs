@@ -36,6 +36,7 @@ pub use hello::Channel;
 
 use link::{Due, Link};
 pub use numbers::PeerNumbers;
+pub use pages::MEMBERSHIP_PATH;
 pub use secure::PeerSecurity;
 
 use crate::{Address, Listener};
@@ -84,8 +85,16 @@ pub trait Inbound: Send + Sync + 'static {
     /// Takes messages of a member, in order; leaves `messages` empty.
     fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>);
     /// The page at `path`, or `None` for 404; `query` is what follows the `?`. Called for every HTTP request on the
-    /// peer port, but awaited only for `GET` and `HEAD`.
+    /// peer port, but awaited only if the method suits the path.
     fn page(&self, path: &str, query: &str) -> Option<Answering>;
+    /// Offers a peer's greeting before any check. A process that is no member yet takes it, which closes the connection.
+    fn intercept(&self, _greeting: &Greeting) -> bool {
+        false
+    }
+    /// Further hosts that a peer's wildcard certificate may stand for.
+    fn expected_hosts(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// An encoded message that can be sent from any thread.
@@ -128,7 +137,7 @@ struct Shared {
 /// All connections of one member, which close when it is dropped.
 pub struct Transport {
     shared: Arc<Shared>,
-    _accepting: JoinSet<()>,
+    accepting: JoinSet<()>,
     repeater: Mutex<Option<Repeater>>,
 }
 
@@ -141,7 +150,12 @@ impl Transport {
         for listener in listeners {
             accepting.spawn(accept::run(listener, shared.clone()));
         }
-        Transport { shared, _accepting: accepting, repeater: Mutex::default() }
+        Transport { shared, accepting, repeater: Mutex::default() }
+    }
+
+    /// Closes the peer ports, and waits until they can be bound again.
+    pub async fn close(mut self) {
+        self.accepting.shutdown().await;
     }
 
     /// Sets the peers: links to all others end, and new ones start.

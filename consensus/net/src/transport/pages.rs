@@ -9,7 +9,10 @@ use tokio::time::timeout;
 use super::{CONNECT_MAX, Inbound, STALL_MAX};
 
 /// Bytes of an HTTP request's head on the peer port.
-const HEAD_BYTES_MAX: usize = 8 << 10;
+const HEAD_BYTES_MAX: usize = 32 << 10;
+
+/// The path on the peer port that changes the members, and so takes `POST` instead of `GET`.
+pub const MEMBERSHIP_PATH: &str = "/synod/membership";
 
 /// Answers one request and closes the connection.
 pub(super) async fn answer(
@@ -36,7 +39,8 @@ pub(super) async fn answer(
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let (status, body) = match (whole, method, inbound.page(path, query)) {
         (false, _, _) => ("431 Request Header Fields Too Large", String::new()),
-        (_, "GET" | "HEAD", Some(page)) => ("200 OK", page.await),
+        (_, "POST", Some(page)) if path == MEMBERSHIP_PATH => ("200 OK", page.await),
+        (_, "GET" | "HEAD", Some(page)) if path != MEMBERSHIP_PATH => ("200 OK", page.await),
         (_, "GET" | "HEAD", None) => ("404 Not Found", "404 page not found\n".to_owned()),
         _ => ("405 Method Not Allowed", "Method Not Allowed\n".to_owned()),
     };

@@ -1,7 +1,7 @@
 //! Where a member keeps its files.
 //!
 //! ```text
-//! DATA/member/identity       the member's IDs and peers (`crate::folder`)
+//! DATA/member/identity       the member's IDs and peers (`crate::folder`); next to it `identity.copy`
 //! DATA/member/snapshot-*     snapshots; next to them `applied` and `lock`
 //! DATA/member/values-*       long values, which the snapshots refer to
 //! DATA/member/wal/log-*      the log, unless --wal-dir names another directory
@@ -13,6 +13,7 @@
 
 mod flat;
 pub(crate) mod log_move;
+pub(crate) mod remains;
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Write};
@@ -56,6 +57,11 @@ impl Paths {
     /// The paths in a `member/` directory of any name.
     fn within(state: PathBuf) -> Paths {
         Paths { identity: state.join(IDENTITY), log: state.join(LOG), state }
+    }
+
+    /// The second copy of the identity file; the flat layout has none.
+    pub(crate) fn identity_copy(&self) -> Option<PathBuf> {
+        self.identity.ends_with(IDENTITY).then(|| self.identity.with_extension("copy"))
     }
 
     /// The paths of a stopped member, for reading: in a data directory of any layout, or in a `member/` directory.
@@ -108,6 +114,7 @@ pub fn has_member(data_dir: &Path) -> bool {
     let exists = |path: PathBuf| fs::symlink_metadata(path).is_ok();
     let staged = |name| !data_dir.join(MEMBER).exists() && exists(data_dir.join(name));
     exists(Paths::of(data_dir).identity)
+        || Paths::of(data_dir).identity_copy().is_some_and(exists)
         || flat::is_flat(data_dir)
         || staged(UPGRADING)
         || staged(RESTORING)

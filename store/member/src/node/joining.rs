@@ -6,7 +6,6 @@
 //! elected in one term (Raft requires `votedFor` on stable storage; every other protocol here but proof of work has
 //! such state). While a cluster is being created, no member answers, which is fine.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ use crate::folder::Membership;
 use crate::protocol::DiskLoss;
 
 /// How long another member may take to answer a joining one, until the next is asked.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// Attempts of a joining member to reach the others.
 const ROUNDS: usize = 5;
 
@@ -38,19 +37,46 @@ enum NoPage {
 }
 
 /// A member as described by another one.
-struct Described {
-    id: NodeId,
-    name: String,
-    urls: Vec<Address>,
-    started: bool,
+pub(crate) struct Described {
+    pub(crate) id: NodeId,
+    pub(crate) name: String,
+    pub(crate) urls: Vec<Address>,
+    pub(crate) started: bool,
+    /// Whether a process has connected or applied under this ID.
+    pub(crate) is_claimed: bool,
 }
 
 /// The description of the cluster by another member.
-struct Page {
-    cluster: u64,
-    protocol: String,
-    founders: Vec<Described>,
-    members: Vec<Described>,
+pub(crate) struct Page {
+    pub(crate) cluster: u64,
+    pub(crate) protocol: String,
+    pub(crate) founders: Vec<Described>,
+    pub(crate) members: Vec<Described>,
+    /// Whether that member is the leader; `None` if its release cannot admit members.
+    pub(crate) leads: Option<bool>,
+    /// Whether it has not applied its own log yet, and so may know more than it says.
+    pub(crate) is_replaying: bool,
+}
+
+impl Page {
+    /// The identity of the member `id` of this cluster, for a new data directory.
+    pub(crate) fn membership(&self, settings: &Settings, id: NodeId) -> Membership {
+        let founders = self.founders.iter().map(|it| (it.id, it.name.clone(), it.urls.clone())).collect();
+        let peers = self.members.iter().map(|member| (member.id, member.urls.clone())).collect();
+        Membership::of_joined(settings, self.cluster, id, founders, peers)
+    }
+
+    /// Refuses a cluster with another protocol.
+    pub(crate) fn check_protocol(&self, settings: &Settings) -> Result<(), MemberError> {
+        let protocol = settings.protocol.row.name;
+        if self.protocol == protocol {
+            return Ok(());
+        }
+        Err(MemberError::Join(format!(
+            "--protocol={protocol}, but the cluster that answers at the addresses of --initial-cluster runs {}",
+            self.protocol
+        )))
+    }
 }
 
 /// This member's identity, from its folder, or else from the flags and the cluster.
@@ -107,7 +133,7 @@ fn lost(settings: &Settings, id: NodeId) -> MemberError {
         "{} is empty, but member {id} has run before, and its promises and votes were lost with its \
          data: it must not vote again under its old ID. Remove it (etcdctl member remove {id}), add it \
          again (etcdctl member add {} --peer-urls=...), and start it with \
-         --initial-cluster-state=existing",
+         --initial-cluster-state=existing; or start it with --auto-replace",
         settings.data_dir.display(),
         settings.name
     ))
@@ -156,13 +182,7 @@ async fn join(
     security: &PeerSecurity,
 ) -> Result<Membership, MemberError> {
     let page = any_page(others, security).await?;
-    let protocol = settings.protocol.row.name;
-    if page.protocol != protocol {
-        return Err(MemberError::Join(format!(
-            "--protocol={protocol}, but the cluster that answers at the addresses of --initial-cluster runs {}",
-            page.protocol
-        )));
-    }
+    page.check_protocol(settings)?;
     let mut ours = settings.founding.cluster.members.get(&settings.name).cloned().unwrap_or_default();
     ours.sort();
     let known = page.members.iter().find(|member| member.urls == ours);
@@ -179,11 +199,7 @@ async fn join(
         return Err(lost(settings, known.id));
     }
     tracing::info!(member_id = %known.id, cluster_id = format!("{:x}", page.cluster), "joining a running cluster");
-    let founders =
-        page.founders.into_iter().map(|founder| (founder.id, founder.name, founder.urls)).collect();
-    let id = known.id;
-    let peers: BTreeMap<_, _> = page.members.into_iter().map(|member| (member.id, member.urls)).collect();
-    Ok(Membership::of_joined(settings, page.cluster, id, founders, peers))
+    Ok(page.membership(settings, known.id))
 }
 
 /// The first description that any of the others returns.
@@ -258,7 +274,7 @@ fn runs_etcd(address: &Address, version: &str) -> String {
 }
 
 /// The body of a page on a member's peer port.
-pub(super) async fn fetch(
+pub(crate) async fn fetch(
     address: &Address,
     path: &str,
     security: &PeerSecurity,
@@ -272,7 +288,7 @@ pub(super) async fn fetch(
     }
 }
 
-fn parse(body: &str) -> Option<Page> {
+pub(crate) fn parse(body: &str) -> Option<Page> {
     let value: Value = serde_json::from_str(body).ok()?;
     let hex = |value: &Value| u64::from_str_radix(value.as_str()?, 16).ok();
     let described = |value: &Value| {
@@ -285,6 +301,7 @@ fn parse(body: &str) -> Option<Page> {
             name: value["name"].as_str()?.to_owned(),
             urls,
             started: value["started"].as_bool()?,
+            is_claimed: value["claimed"] == true,
         })
     };
     let list = |value: &Value| value.as_array()?.iter().map(described).collect::<Option<Vec<_>>>();
@@ -293,6 +310,8 @@ fn parse(body: &str) -> Option<Page> {
         protocol: value["protocol"].as_str()?.to_owned(),
         founders: list(&value["founders"])?,
         members: list(&value["members"])?,
+        leads: value["leads"].as_bool(),
+        is_replaying: value["replaying"] == true,
     })
 }
 

@@ -1,19 +1,21 @@
 //! The HTTP pages of the peer port.
 
-use std::sync::Once;
+use std::sync::{Arc, Once};
 
 use synod_front::backend::{Backend, MemberInfo};
 use synod_front::service::ETCD_VERSION;
 use synod_kv::op::MemberAttributes;
-use synod_net::Answering;
+use synod_net::{Answering, MEMBERSHIP_PATH};
+use synod_node::Vacancy;
 
 use super::Handle;
+use crate::replace::desk::Desk;
 
 /// The page with a hash of this member's history, for the other members.
 pub(super) const HASH_PAGE: &str = "/members/hashkv";
 
 impl Handle {
-    pub(crate) fn page(&self, path: &str, query: &str) -> Option<Answering> {
+    pub(crate) fn page(&self, desk: &Arc<Desk>, path: &str, query: &str) -> Option<Answering> {
         if path.starts_with("/raft") {
             // etcd retries many times a second.
             static WARNED: Once = Once::new();
@@ -27,7 +29,8 @@ impl Handle {
         let body = match path {
             "/version" => self.version_json(),
             "/members" => self.members_json(),
-            "/synod/cluster" => self.cluster_json(),
+            "/synod/cluster" => self.cluster_json(desk),
+            MEMBERSHIP_PATH => return Some(Box::pin(desk.clone().answer(self.clone(), query.to_owned()))),
             HASH_PAGE => {
                 let revision = query.split_once("revision=").and_then(|(_, number)| number.parse().ok());
                 return Some(Box::pin(super::corruption::page(self.clone(), revision.unwrap_or(0))));
@@ -42,17 +45,20 @@ impl Handle {
         format!("{{\"etcdserver\":\"{ETCD_VERSION}\",\"etcdcluster\":\"{minor}.0\"}}")
     }
 
-    fn cluster_json(&self) -> String {
+    fn cluster_json(&self, desk: &Desk) -> String {
         let mut members = self.members();
         let store = self.0.store.read();
         members.extend(self.engine().joining().iter().map(|id| self.0.describe(&store, *id, false)));
+        let vacancies: Vec<_> = store.members().values().filter_map(Vacancy::read).collect();
         let described = |member: &MemberInfo| {
             let started = store.members().get(&member.id.0).is_some_and(MemberAttributes::has_started);
+            let is_successor = vacancies.iter().any(|vacancy| vacancy.successor == member.id);
             serde_json::json!({
                 "id": format!("{:x}", member.id.0),
                 "name": member.name,
                 "peerURLs": member.peer_urls,
                 "started": started,
+                "claimed": is_successor || desk.has_met(self, member.id),
             })
         };
         let founders: Vec<_> = self.0.founders.iter().map(described).collect();
@@ -62,6 +68,8 @@ impl Handle {
             "protocol": self.0.contract.protocol,
             "founders": founders,
             "members": members,
+            "leads": self.engine().standing().coordinator == Some(self.0.identity.member),
+            "replaying": desk.is_replaying(self),
         });
         page.to_string() + "\n"
     }

@@ -1,0 +1,64 @@
+//! What is left of a member that can no longer run: whose it is, and setting it aside.
+
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use synod_wal::{Identity, RealDisk, segment};
+
+use super::{IDENTITY, LayoutLock, Paths, create_dir, failed, log_move, names, rename};
+use crate::config::Settings;
+use crate::error::MemberError;
+use crate::folder::FolderError;
+
+/// The directory with the files of the last member that was replaced here.
+const LOST: &str = "member.lost";
+/// More than the header of a log segment.
+const START_BYTES: u64 = 4096;
+
+fn log_dir(settings: &Settings) -> PathBuf {
+    settings.wal_dir.clone().unwrap_or(Paths::of(&settings.data_dir).log)
+}
+
+/// Whether a member has left files, even empty ones.
+pub(crate) fn exist(settings: &Settings) -> Result<bool, FolderError> {
+    let state = names(&Paths::of(&settings.data_dir).state, &[IDENTITY, "applied", "snapshot-", "values-"])?;
+    Ok(!state.is_empty() || !log_move::segments(&log_dir(settings))?.is_empty())
+}
+
+/// The IDs in the first intact header of the log.
+pub(crate) fn owner(settings: &Settings) -> Option<Identity> {
+    let dir = log_dir(settings);
+    let files = log_move::segments(&dir).ok()?.into_iter().map(|name| dir.join(name));
+    files.filter(|path| path.is_file()).find_map(|path| {
+        let mut start = Vec::new();
+        File::open(path).ok()?.take(START_BYTES).read_to_end(&mut start).ok()?;
+        segment::owner(&start)
+    })
+}
+
+/// Moves the files into `member.lost`, in the data directory and in `--wal-dir`, and deletes what was there.
+pub(crate) fn set_aside(settings: &Settings, _: &LayoutLock) -> Result<(), MemberError> {
+    let state = Paths::of(&settings.data_dir).state;
+    // Another process may run on these files.
+    let _locked = RealDisk::open(&state)?;
+    let lost = vacate(&settings.data_dir)?;
+    rename(&state, &lost)?;
+    let dir = log_dir(settings);
+    let segments = names(&dir, &["log-"])?;
+    if !segments.is_empty() {
+        let lost = if super::is_same(&dir, &settings.data_dir) { lost.clone() } else { vacate(&dir)? };
+        create_dir(&lost)?;
+        segments.iter().try_for_each(|name| rename(&dir.join(name), &lost.join(name)))?;
+    }
+    tracing::warn!(directory = %lost.display(), "set the old member's files aside; they can be deleted");
+    Ok(())
+}
+
+fn vacate(parent: &Path) -> Result<PathBuf, FolderError> {
+    let lost = parent.join(LOST);
+    if lost.exists() {
+        fs::remove_dir_all(&lost).map_err(failed("removing", &lost))?;
+    }
+    Ok(lost)
+}

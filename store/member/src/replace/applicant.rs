@@ -1,0 +1,197 @@
+//! A process without data asks the others until it may create the cluster, or is admitted to it.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use synod_core::NodeId;
+use synod_net::{Address, PeerSecurity};
+use synod_node::{Applicant, Arrival, Decline, MEMBERS_MAX, MemberReply, MemberRequest, Past, PeerReport};
+
+use super::lobby::Lobby;
+use super::remote::{self, Answer, RETRY, Survey, WRONG_TOKEN};
+use crate::config::Settings;
+use crate::error::MemberError;
+use crate::folder::Membership;
+use crate::layout::Paths;
+use crate::node::joining::{Described, Page};
+
+/// Running members dial a lost one every second, so after this time they have made themselves known.
+const LISTEN_FIRST: Duration = Duration::from_millis(1500);
+/// The interval of the log line while the process waits.
+const REPORT: Duration = Duration::from_secs(5);
+
+/// The peer URLs of the other members of `--initial-cluster`.
+pub(super) fn others(settings: &Settings) -> Vec<Vec<Address>> {
+    let listed = settings.founding.cluster.members.iter();
+    listed.filter(|(name, _)| **name != settings.name).map(|(_, urls)| urls.clone()).collect()
+}
+
+struct Process<'a> {
+    settings: &'a Settings,
+    security: &'a PeerSecurity,
+    past: Past,
+    /// New at each start, so that it has never voted or acknowledged anything.
+    id: NodeId,
+    urls: Vec<Address>,
+    /// The cluster that the flags describe.
+    cluster: u64,
+    since: Instant,
+}
+
+enum Progress {
+    Member(Box<Membership>),
+    Waiting(String),
+}
+
+/// Waits until this process has an identity.
+///
+/// # Errors
+/// If the cluster refuses it permanently.
+pub(super) async fn arrive(
+    settings: &Settings,
+    security: &Arc<PeerSecurity>,
+    past: Past,
+) -> Result<Membership, MemberError> {
+    let founding = &settings.founding;
+    if let Some(wrong) = &founding.trouble {
+        return Err(MemberError::Options(wrong.to_string()));
+    }
+    let since = Instant::now();
+    let id = NodeId(RandomState::new().hash_one(since).max(1));
+    let (urls, cluster) = (founding.cluster.members[&settings.name].clone(), founding.cluster.cluster_id());
+    let process = Process { settings, security, past, id, urls, cluster, since };
+    let mut known: BTreeSet<_> = others(settings).into_iter().collect();
+    if let Ok(Some(old)) = Membership::read(&Paths::of(&settings.data_dir)) {
+        known.extend(old.addresses().into_values().filter(|urls| *urls != process.urls));
+    }
+    let (lobby, transport) =
+        Lobby::open(settings, security, id, (past == Past::MayCreate).then_some(cluster))?;
+    let mut report_at = since + LISTEN_FIRST + RETRY * 3;
+    loop {
+        let asked: Vec<_> = known.union(&lobby.callers()).cloned().collect();
+        let has_listened = since.elapsed() >= LISTEN_FIRST;
+        let mut survey = Survey::take(&asked, security).await;
+        survey.0.retain(|(address, _)| !process.urls.contains(address));
+        let reports: Vec<_> = survey.0.iter().map(|(_, answer)| process.report(answer)).collect();
+        if has_listened || reports.contains(&PeerReport::HasRun) {
+            match process.advance(&survey, &reports).await? {
+                Progress::Member(membership) => {
+                    transport.close().await;
+                    return Ok(*membership);
+                }
+                Progress::Waiting(reason) if Instant::now() >= report_at => {
+                    tracing::warn!(
+                        reason,
+                        members = survey.summary(),
+                        "this member has no data, and is waiting"
+                    );
+                    report_at = Instant::now() + REPORT;
+                }
+                Progress::Waiting(_) => {}
+            }
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
+impl Process<'_> {
+    /// The member at this process's address.
+    fn holder<'p>(&self, page: &'p Page) -> Option<&'p Described> {
+        page.members.iter().find(|member| member.urls == self.urls)
+    }
+
+    fn report(&self, answer: &Answer) -> PeerReport {
+        match answer {
+            Answer::Waiting { creates, .. } if *creates == Some(self.cluster) => PeerReport::Empty,
+            Answer::Member(page) => self.report_of(page),
+            Answer::Waiting { .. } | Answer::Failed(_) => PeerReport::Unknown,
+        }
+    }
+
+    fn report_of(&self, page: &Page) -> PeerReport {
+        match self.holder(page) {
+            Some(holder) if holder.started || holder.is_claimed => PeerReport::HasRun,
+            _ if page.is_replaying => PeerReport::Unknown,
+            None => PeerReport::NotListed,
+            Some(holder) if !page.founders.iter().any(|it| it.id == holder.id) => PeerReport::AwaitsAdded,
+            // Flags that describe another cluster, as with a wrong token, are for the leader to judge.
+            Some(_) if self.past == Past::MayCreate && page.cluster != self.cluster => PeerReport::NotListed,
+            Some(_) => PeerReport::AwaitsFounder,
+        }
+    }
+
+    async fn advance(&self, survey: &Survey, reports: &[PeerReport]) -> Result<Progress, MemberError> {
+        survey.pages().try_for_each(|page| page.check_protocol(self.settings))?;
+        let awaiting = |report| survey.pages().find(|page| self.report_of(page) == report);
+        let membership = match (Arrival::choose(self.past, reports), awaiting(PeerReport::AwaitsAdded)) {
+            (Arrival::Apply, _) => return self.apply(survey).await,
+            (Arrival::Create | Arrival::Enter, None) if self.past == Past::MayCreate => {
+                Membership::find(self.settings)?
+            }
+            (Arrival::Create | Arrival::Enter, added) => {
+                let page = added.or(awaiting(PeerReport::AwaitsFounder)).expect("a member awaits this one");
+                page.membership(self.settings, self.holder(page).expect("it is listed").id)
+            }
+        };
+        Ok(Progress::Member(Box::new(membership)))
+    }
+
+    async fn apply(&self, survey: &Survey) -> Result<Progress, MemberError> {
+        let Some((leader, page)) = survey.leaders().next() else { return self.without_leader(survey) };
+        let (name, token) = (&self.settings.name, &self.settings.founding.cluster.token);
+        let peer_urls: Vec<_> = self.urls.iter().map(Address::to_string).collect();
+        let urls = peer_urls.join(",");
+        let applicant = Applicant { id: self.id, name: name.clone(), peer_urls, is_verified: false };
+        let reason = match remote::post(leader, token, &MemberRequest::Join(applicant), self.security).await {
+            Ok(MemberReply::Changed) if page.members.iter().any(|member| member.id == self.id) => {
+                let waited_ms = self.since.elapsed().as_millis() as u64;
+                tracing::info!(member_id = %self.id, waited_ms, "admitted to the cluster under a new ID");
+                return Ok(Progress::Member(Box::new(page.membership(self.settings, self.id))));
+            }
+            Ok(MemberReply::Declined(Decline::UrlTaken)) => {
+                format!("the member at {urls} is still alive, and is not replaced")
+            }
+            Ok(MemberReply::Declined(Decline::NoMember)) if self.settings.auto_scale => format!(
+                "the cluster does not want a member {name} at {urls}: list it in `synod scale`, and set --auto-scale on all members"
+            ),
+            Ok(MemberReply::Declined(Decline::NoMember)) => {
+                return Err(MemberError::Join(format!(
+                    "--auto-replace: the cluster has no member {name} at {urls} to replace: add it first \
+                     (etcdctl member add {name} --peer-urls={urls})"
+                )));
+            }
+            Ok(MemberReply::Declined(Decline::TooManyMembers)) => {
+                format!("the cluster has {MEMBERS_MAX} members, which is the limit")
+            }
+            Ok(_) => "the leader is changing the members".to_owned(),
+            Err(why) if why == WRONG_TOKEN => {
+                return Err(MemberError::Join(format!("--auto-replace: {why}")));
+            }
+            Err(why) => why,
+        };
+        Ok(Progress::Waiting(reason))
+    }
+
+    fn without_leader(&self, survey: &Survey) -> Result<Progress, MemberError> {
+        if survey.0.is_empty() {
+            return Err(MemberError::Join(format!(
+                "--auto-replace: {} has no usable data, and --initial-cluster lists no other member to copy it from: \
+                 list the running members, or restore a backup",
+                self.settings.data_dir.display()
+            )));
+        }
+        let reason = if self.past == Past::MayCreate && survey.pages().next().is_none() {
+            "with --auto-replace, a new cluster is created only when all members of --initial-cluster run with the same \
+             list and token and an empty data directory, because any other one may have the data: start the missing members"
+        } else if survey.pages().next().is_none() {
+            "no member with data answers: start them, and check --initial-cluster and the peer certificates. If all have \
+             lost their data, restore a backup"
+        } else {
+            "no leader can admit it: start the members that have data. If a majority has lost its data, there is no \
+             quorum: use `synod recover` or --force-new-cluster on a remaining member, or restore a backup"
+        };
+        Ok(Progress::Waiting(reason.to_owned()))
+    }
+}

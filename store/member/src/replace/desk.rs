@@ -1,0 +1,84 @@
+//! A member's answers to processes that want to join or to scale the cluster.
+//!
+//! The peer port has checked their certificate. Here the cluster token is checked, and an applicant is called back at
+//! the address that it claims: if it answers there, the old member does not, even if that is only cut off or paused.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use sha2::{Digest, Sha256};
+use synod_core::NodeId;
+use synod_net::{Address, PeerSecurity};
+use synod_node::{Applicant, Decline, MemberReply, MemberRequest};
+
+use super::remote::{self, Answer, WRONG_TOKEN};
+use crate::config::Settings;
+use crate::folder::Membership;
+use crate::node::Handle;
+
+pub(crate) struct Desk {
+    /// The identity as of this start.
+    membership: Membership,
+    /// `--initial-cluster-token`, if it is set. A restored cluster may have been created with another.
+    token: Option<String>,
+    security: Arc<PeerSecurity>,
+}
+
+impl Desk {
+    pub(crate) fn new(settings: &Settings, membership: &Membership, security: &Arc<PeerSecurity>) -> Desk {
+        let token = settings.founding.is_token_given.then(|| settings.founding.cluster.token.clone());
+        Desk { membership: membership.clone(), token, security: security.clone() }
+    }
+
+    /// Whether that member has ever talked to this one. It may have voted then, even if it never published its name.
+    pub(crate) fn has_met(&self, node: &Handle, id: NodeId) -> bool {
+        let links = node.engine().peer_numbers();
+        self.membership.levels.contains_key(&id)
+            || links.iter().any(|(peer, numbers)| *peer == id && numbers.received_bytes.load(Relaxed) > 0)
+    }
+
+    pub(crate) fn is_replaying(&self, node: &Handle) -> bool {
+        self.membership.was_known && !node.engine().signals().borrow().is_open
+    }
+
+    /// The body of the response to a request with this query.
+    pub(crate) async fn answer(self: Arc<Self>, node: Handle, query: String) -> String {
+        remote::write_reply(self.decide(&node, &query).await)
+    }
+
+    async fn decide(&self, node: &Handle, query: &str) -> Result<MemberReply, String> {
+        let Some((token, request @ (MemberRequest::Join(_) | MemberRequest::Scale(_)))) =
+            remote::read_request(query)
+        else {
+            return Err("expected a request to join or to scale".to_owned());
+        };
+        // Comparing digests does not reveal the token by its timing.
+        let is_own = self.token.as_ref().map(Sha256::digest) == Some(Sha256::digest(&token));
+        if !is_own && !self.membership.was_founded_with(&token) {
+            return Err(WRONG_TOKEN.to_owned());
+        }
+        let stopping = |_| "the leader is stopping".to_owned();
+        match (node.engine().request(request.clone()).await.map_err(stopping)?, request) {
+            (MemberReply::Declined(Decline::NotReady), MemberRequest::Join(applicant)) => {
+                self.call_back(&applicant).await?;
+                let verified = MemberRequest::Join(Applicant { is_verified: true, ..applicant });
+                node.engine().request(verified).await.map_err(stopping)
+            }
+            (reply, _) => Ok(reply),
+        }
+    }
+
+    async fn call_back(&self, applicant: &Applicant) -> Result<(), String> {
+        for url in &applicant.peer_urls {
+            let address = Address::parse("peer-urls", url).map_err(|wrong| wrong.to_string())?;
+            match remote::ask(&address, &self.security).await {
+                Answer::Waiting { id, .. } if id == applicant.id => {}
+                Answer::Failed(why) => {
+                    return Err(format!("the leader cannot reach this process at {url}: {why}"));
+                }
+                _ => return Err(format!("another process answers at {url}")),
+            }
+        }
+        Ok(())
+    }
+}

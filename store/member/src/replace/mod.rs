@@ -1,0 +1,139 @@
+//! `--auto-replace` and `--auto-scale`: the input and output around the decisions of [`synod_node`].
+//!
+//! | module | what |
+//! |---|---|
+//! | this one | whether the data directory can still be used |
+//! | `applicant`, `lobby` | a process without data, and its peer port while it waits |
+//! | `desk` | a running member's answers to it |
+//! | `remote` | the requests between the two |
+//! | `scale` | the client of `synod scale` |
+
+mod applicant;
+pub(crate) mod desk;
+mod lobby;
+mod remote;
+pub(crate) mod scale;
+
+use std::sync::Arc;
+
+use synod_net::PeerSecurity;
+use synod_node::{Past, manages_members};
+use synod_wal::LogError;
+
+use self::remote::Survey;
+use crate::config::{ClusterState, Settings};
+use crate::error::MemberError;
+use crate::folder::{FolderError, Membership};
+use crate::layout::{self, LayoutLock, Paths, remains};
+use crate::protocol::Served;
+
+/// Whether a member that has ended with this error should try to replace itself.
+pub(crate) fn may_cure(settings: &Settings, error: &MemberError) -> bool {
+    let is_lost = match error {
+        MemberError::Removed
+        | MemberError::LostLog(_)
+        | MemberError::Log(
+            LogError::Damaged(_)
+            | LogError::MissingSegment { .. }
+            | LogError::MissingSnapshot { .. }
+            | LogError::MissingLog { .. },
+        ) => true,
+        // Its files were deleted while it ran.
+        MemberError::Disk(_) => !layout::has_member(&settings.data_dir),
+        _ => false,
+    };
+    is_lost && settings.auto_replace && !settings.force_new_cluster
+}
+
+/// Repairs the identity file, or with `--auto-replace` waits for a new identity and returns it. `loss` says why the data
+/// cannot be used although it may have an identity.
+///
+/// # Errors
+/// If the flags do not suit the protocol, the cluster refuses this process, or the disk fails.
+pub(crate) async fn prepare<P: Served>(
+    settings: &Settings,
+    security: &Arc<PeerSecurity>,
+    loss: Option<MemberError>,
+) -> Result<Option<Membership>, MemberError> {
+    check_flags::<P>(settings)?;
+    let paths = Paths::of(&settings.data_dir);
+    let has_identity = !is_unusable(&Membership::read_file(&paths.identity, &paths));
+    let is_new = !settings.auto_replace && !paths.state.is_dir();
+    if loss.is_none() && (has_identity || is_new || layout::etcd_files(&settings.data_dir).is_some()) {
+        return Ok(None);
+    }
+    let lock = LayoutLock::take(&settings.data_dir)?;
+    layout::settle(&settings.data_dir, &lock)?;
+    if loss.is_none() && recover_identity(settings, security).await? || !settings.auto_replace {
+        return Ok(None);
+    }
+    let past = match settings.founding.state {
+        _ if loss.is_some() || remains::exist(settings)? => Past::HasRun,
+        ClusterState::New => Past::MayCreate,
+        ClusterState::Existing => Past::MustJoin,
+    };
+    if past == Past::HasRun {
+        let reason = loss.as_ref().map_or("its identity is lost".to_owned(), ToString::to_string);
+        tracing::warn!(reason, "this member's data cannot be used; asking the cluster to replace it");
+    }
+    let membership = match (applicant::arrive(settings, security, past).await, loss) {
+        (Err(refusal), Some(loss)) => {
+            tracing::error!(reason = %refusal, "this member cannot be replaced");
+            return Err(loss);
+        }
+        (outcome, _) => outcome?,
+    };
+    // Only now: without a working cluster, they may be all that there is to recover from.
+    if past == Past::HasRun {
+        remains::set_aside(settings, &lock)?;
+    }
+    Ok(Some(membership))
+}
+
+fn check_flags<P: Served>(settings: &Settings) -> Result<(), MemberError> {
+    let flags = [
+        ("replace", settings.auto_replace),
+        ("promote", settings.auto_promote),
+        ("scale", settings.auto_scale),
+    ];
+    match flags.into_iter().find(|(_, is_set)| *is_set) {
+        Some((flag, _)) if !manages_members::<P>() => Err(MemberError::Options(format!(
+            "--auto-{flag} needs a leader that can change the members, which --protocol={} does not have: \
+             remove the flag, or use raft, multipaxos or primary-backup",
+            settings.protocol.row.name
+        ))),
+        _ if settings.auto_scale && !settings.auto_replace => {
+            Err(MemberError::Options("--auto-scale needs --auto-replace".to_owned()))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn is_unusable(found: &Result<Option<Membership>, FolderError>) -> bool {
+    matches!(found, Ok(None) | Err(FolderError::Damaged { .. }))
+}
+
+/// Whether the identity can be read, if need be after rebuilding it: the log has the IDs, and the other members or the
+/// flags have the rest.
+async fn recover_identity(settings: &Settings, security: &PeerSecurity) -> Result<bool, MemberError> {
+    let paths = Paths::of(&settings.data_dir);
+    let file = paths.identity.display();
+    if !is_unusable(&Membership::read(&paths)) {
+        if is_unusable(&Membership::read_file(&paths.identity, &paths)) {
+            tracing::warn!(%file, "the identity file is damaged or missing; restoring it from its copy");
+        }
+        return Ok(true);
+    }
+    let Some(owner) = remains::owner(settings).filter(|_| paths.state.is_dir()) else { return Ok(false) };
+    let survey = Survey::take(&applicant::others(settings), security).await;
+    let told = Membership::told(settings);
+    let rebuilt = match survey.pages().find(|page| page.cluster == owner.cluster) {
+        Some(page) => Membership { protocol: page.protocol.clone(), ..page.membership(settings, owner.node) },
+        None if (told.cluster, told.member) == (owner.cluster, owner.node) => told,
+        None => return Ok(false),
+    };
+    let _locked = synod_wal::RealDisk::open(&paths.state)?;
+    rebuilt.after_unknown_runs().save()?;
+    tracing::warn!(%file, "the identity file and its copy are damaged or missing; rebuilt them from the log");
+    Ok(true)
+}

@@ -1,0 +1,144 @@
+//! Requests to the peer ports from a process that is not a member.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use serde_json::Value;
+use synod_core::{NodeId, Wire};
+use synod_net::http::{Connection, Request};
+use synod_net::{Address, MEMBERSHIP_PATH, PeerSecurity};
+use synod_node::{MemberReply, MemberRequest};
+
+use crate::node::joining::{self, ANSWER_MAX, Page};
+
+/// The pause between two attempts.
+pub(super) const RETRY: Duration = Duration::from_millis(200);
+/// How long the leader may take to answer a process that is not a member.
+const REPLY_MAX: Duration = Duration::from_secs(5);
+/// The reason for refusing a request with another token.
+pub(super) const WRONG_TOKEN: &str = "--initial-cluster-token is not the token of this cluster";
+
+/// What answers at a peer URL.
+pub(super) enum Answer {
+    Member(Page),
+    /// A process without data, and the cluster that it would create.
+    Waiting {
+        id: NodeId,
+        creates: Option<u64>,
+    },
+    Failed(String),
+}
+
+pub(super) async fn ask(address: &Address, security: &PeerSecurity) -> Answer {
+    let waiting = |body: &str| {
+        let value: Value = serde_json::from_str(body).ok()?;
+        Some(Answer::Waiting { id: NodeId(value["applicant"].as_u64()?), creates: value["creates"].as_u64() })
+    };
+    match joining::fetch(address, "/synod/cluster", security, ANSWER_MAX).await {
+        Ok(body) => (joining::parse(&body).map(Answer::Member).or_else(|| waiting(&body)))
+            .unwrap_or_else(|| Answer::Failed("its description of the cluster is invalid".to_owned())),
+        Err(why) => Answer::Failed(why),
+    }
+}
+
+/// One answer from each member.
+pub(super) struct Survey(pub(super) Vec<(Address, Answer)>);
+
+impl Survey {
+    /// Asks the members with these peer URLs, and then those that they name: the leader may have joined later.
+    pub(super) async fn take(listed: &[Vec<Address>], security: &PeerSecurity) -> Survey {
+        let ask_member = async |urls: &Vec<Address>| {
+            let answers = join_all(urls.iter().map(|url| ask(url, security))).await;
+            urls.iter().cloned().zip(answers).min_by_key(|(_, answer)| matches!(answer, Answer::Failed(_)))
+        };
+        let mut survey =
+            Survey(join_all(listed.iter().map(ask_member)).await.into_iter().flatten().collect());
+        if survey.leaders().next().is_none() {
+            let mut named: Vec<_> =
+                survey.pages().flat_map(|page| &page.members).map(|it| it.urls.clone()).collect();
+            named.retain(|urls| !listed.contains(urls));
+            named.sort();
+            named.dedup();
+            named.truncate(synod_node::MEMBERS_MAX);
+            survey.0.extend(join_all(named.iter().map(ask_member)).await.into_iter().flatten());
+        }
+        survey
+    }
+
+    fn members(&self) -> impl Iterator<Item = (&Address, &Page)> {
+        self.0.iter().filter_map(|(address, answer)| match answer {
+            Answer::Member(page) => Some((address, page)),
+            Answer::Waiting { .. } | Answer::Failed(_) => None,
+        })
+    }
+
+    pub(super) fn pages(&self) -> impl Iterator<Item = &Page> {
+        self.members().map(|(_, page)| page)
+    }
+
+    pub(super) fn leaders(&self) -> impl Iterator<Item = (&Address, &Page)> {
+        self.members().filter(|(_, page)| page.leads == Some(true))
+    }
+
+    /// Each member's state, for a message.
+    pub(super) fn summary(&self) -> String {
+        let describe = |(address, answer): &(Address, Answer)| match answer {
+            Answer::Member(page) if page.leads.is_none() => {
+                format!(
+                    "{address} runs an older release (if it is the leader, upgrade it or use `move-leader`)"
+                )
+            }
+            Answer::Member(_) => format!("{address} has data"),
+            Answer::Waiting { .. } => format!("{address} has no data"),
+            Answer::Failed(why) => format!("{address} does not answer ({why})"),
+        };
+        self.0.iter().map(describe).collect::<Vec<_>>().join("; ")
+    }
+}
+
+/// Sends a request to the leader.
+///
+/// # Errors
+/// Why there is no reply, such as [`WRONG_TOKEN`].
+pub(super) async fn post(
+    leader: &Address,
+    token: &str,
+    request: &MemberRequest,
+    security: &PeerSecurity,
+) -> Result<MemberReply, String> {
+    let target = format!("{MEMBERSHIP_PATH}?{}&{}", to_hex(token.as_bytes()), to_hex(&request.to_bytes()));
+    let request = Request::post(target).body(Bytes::new()).map_err(|error| error.to_string())?;
+    let exchange = async { Connection::open(leader, security, REPLY_MAX).await?.send(request).await };
+    let response = exchange.await.map_err(|error| format!("{leader}: {error}"))?;
+    let value: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+    let reply =
+        value["reply"].as_str().and_then(from_hex).and_then(|bytes| MemberReply::decode_all(bytes).ok());
+    reply.ok_or_else(|| value["error"].as_str().unwrap_or("the leader's answer is invalid").to_owned())
+}
+
+/// The token and the request in the query of [`post`].
+pub(super) fn read_request(query: &str) -> Option<(String, MemberRequest)> {
+    let (token, request) = query.split_once('&')?;
+    Some((
+        String::from_utf8(from_hex(token)?.into()).ok()?,
+        MemberRequest::decode_all(from_hex(request)?).ok()?,
+    ))
+}
+
+/// The body of the response to [`post`].
+pub(super) fn write_reply(outcome: Result<MemberReply, String>) -> String {
+    let body = match outcome {
+        Ok(reply) => serde_json::json!({ "reply": to_hex(&reply.to_bytes()) }),
+        Err(error) => serde_json::json!({ "error": error }),
+    };
+    format!("{body}\n")
+}
+
+fn to_hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn from_hex(text: &str) -> Option<Bytes> {
+    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
+}
