@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use common::{Client, Cluster, SYNOD, base64, free_ports, quiet, until};
+use common::{
+    Client, Cluster, MemberProcess, SYNOD, base64, ended, free_ports, installed_or_skip, quiet, until,
+};
 use serde_json::json;
 
 mod common;
@@ -63,7 +65,7 @@ fn the_packaged_configuration_starts_a_member() {
     assert!(folder.path().join("data").is_dir(), "the data lies where the service may write");
 }
 
-/// With the chart's flags, pods that a larger `replicas` adds never create a second cluster: they wait for the first pod,
+/// With `autoReplace=false`, pods that a larger `replicas` adds never create a second cluster: they wait for the first pod,
 /// are refused until they are added, and then join. A learner among them passes the startup probe.
 #[test]
 fn more_replicas_do_not_create_a_second_cluster() {
@@ -99,10 +101,69 @@ fn more_replicas_do_not_create_a_second_cluster() {
     assert_eq!(learner.get(probe.expect("a startup probe")).expect("a page"), "ok\n");
 }
 
-/// With the chart's flags, pods that start together create one cluster.
+/// With `autoReplace=false`, pods that start together create one cluster.
 #[test]
 fn the_first_pods_create_one_cluster() {
     let cluster = Cluster::start(3, &["--initial-cluster-founder=m2"]);
     cluster.members[0].client().put("key", "value").expect("put");
     assert_eq!(cluster.members[2].client().read("key").expect("read"), Some(base64("value")));
+}
+
+/// Does what `helm upgrade` and the kubelet would: runs the hook, stops the surplus pods at once, and starts the missing
+/// ones. Returns when all are ready, have the first write, and are the only members.
+fn upgrade(cluster: &mut Cluster, replicas: usize) {
+    let mut helm = Command::new("helm");
+    helm.args(["template", "db", "--namespace=default", &format!("--set=replicas={replicas}")])
+        .arg(packages().join("helm/synod"));
+    let (status, mut chart) = ended(&mut helm);
+    assert!(status.success(), "{chart}");
+    for (number, member) in cluster.members.iter().enumerate() {
+        let host = format!("db-{number}.db-members.default.svc.cluster.local:2380");
+        chart = chart.replace(&host, &format!("127.0.0.1:{}", member.peer));
+    }
+    let lines = || chart.lines().map(str::trim);
+    let is_installed = cluster.members.iter().any(MemberProcess::is_running);
+    if is_installed {
+        let hook = lines().find_map(|line| line.strip_prefix("args: ")).expect("a hook");
+        assert!(!hook.contains(".svc"), "{hook}");
+        let (status, said) =
+            ended(Command::new(SYNOD).args(serde_json::from_str::<Vec<String>>(hook).expect("a list")));
+        assert!(status.success() && said.contains("Scaled to"), "{said}");
+    }
+    cluster.members[replicas..].iter_mut().for_each(MemberProcess::kill);
+    for (number, pod) in cluster.members[..replicas].iter_mut().enumerate().filter(|(_, it)| !it.is_running())
+    {
+        let flags = lines().filter_map(|line| line.strip_prefix("- ")).filter(|flag| flag.starts_with("--"));
+        let flags = flags.filter(|flag| !flag.contains("-urls=") && !flag.starts_with("--data-dir"));
+        pod.add_flags(&flags.map(|flag| flag.replace("$(POD)", &format!("db-{number}"))).collect::<Vec<_>>());
+        pod.start();
+    }
+    let key = if is_installed { "later" } else { "first" };
+    for pod in &cluster.members[..replicas] {
+        until("a pod is ready", || pod.client().get("/readyz").is_ok_and(|page| page == "ok\n"));
+        until("it takes a write", || pod.client().put(key, "x").is_ok());
+        until("it has the data", || pod.client().read("first").is_ok_and(|value| value.is_some()));
+    }
+    let list = cluster.members[0].client().call("/v3/cluster/member/list", &json!({})).expect("a list");
+    assert_eq!(list["members"].as_array().map(Vec::len), Some(replicas), "{list}");
+}
+
+/// The chart grows, survives a deleted volume, shrinks to one member, and grows again onto old volumes.
+#[test]
+fn the_chart_scales_by_replicas_alone() {
+    if !installed_or_skip("helm", "version") {
+        return;
+    }
+    let mut cluster = Cluster::prepare(6, &["--heartbeat-interval=30", "--election-timeout=300"]);
+    upgrade(&mut cluster, 2);
+    upgrade(&mut cluster, 5);
+    cluster.members[0].kill();
+    fs::remove_dir_all(&cluster.members[0].data).expect("removed");
+    upgrade(&mut cluster, 5);
+    upgrade(&mut cluster, 1);
+
+    // The kubelet may restart a removed member before its pod is deleted.
+    cluster.members[4].start();
+    until("it is refused", || cluster.members[4].log().contains("does not want a member"));
+    upgrade(&mut cluster, 3);
 }

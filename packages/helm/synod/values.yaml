@@ -1,6 +1,8 @@
-# Members. To add one to a running cluster, run `synod member add` and raise this by one. A pod that was not added stays unready.
+# Members, 1 to 31. Change it with `helm upgrade`, not with `kubectl scale`: a hook removes members before their pods stop.
 replicas: 3
-# new: pods without data ask the first pod whether to create the cluster or to join it. existing: they only join.
+# Pods without data join by themselves, and members follow `replicas`. Without it, and with paxos or causal, use `synod member add|remove`.
+autoReplace: true
+# new: pods create the cluster if none of them has data. existing: they only join.
 clusterState: new
 
 image:
@@ -26,6 +28,18 @@ tls:
   clientSecret: ""
   # For members among themselves. Must name *.RELEASE-members.NAMESPACE.svc.cluster.local.
   peerSecret: ""
+
+# Continuous backup.
+backup:
+  url: ""  # Such as s3://bucket/prod. Empty: no backup.
+  retention: 168h
+  # A secret with variables such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
+  credentialsSecret: ""
+  # A secret whose entry `key` encrypts the backup.
+  keySecret: ""
+
+# An existing service account for the members, for example one with a workload identity for the bucket.
+serviceAccountName: ""
 
 clusterDomain: cluster.local
 nodeSelector: {}

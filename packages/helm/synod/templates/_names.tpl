@@ -11,7 +11,16 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- define "synod.clientScheme" -}}{{ if .Values.tls.clientSecret }}https{{ else }}http{{ end }}{{- end }}
 {{- define "synod.peerScheme" -}}{{ if .Values.tls.peerSecret }}https{{ else }}http{{ end }}{{- end }}
 
+{{- define "synod.image" -}}{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{- end }}
+{{- define "synod.token" -}}{{ .Release.Namespace }}-{{ .Release.Name }}{{- end }}
+
+{{- /* Not empty if members join and leave by themselves. With `--reuse-values`, an older release has no such value. */ -}}
+{{- define "synod.automatic" -}}
+{{- if and (ne (toString .Values.autoReplace) "false") (has .Values.protocol (list "raft" "multipaxos" "primary-backup")) }}true{{ end }}
+{{- end }}
+
 {{- define "synod.initialCluster" -}}
+{{- if gt (int .Values.replicas) 31 }}{{ fail "replicas: a cluster has at most 31 members" }}{{ end -}}
 {{- $root := . -}}
 {{- range $number := until (int .Values.replicas) -}}
 {{- $pod := printf "%s-%d" $root.Release.Name $number -}}

@@ -1,3 +1,5 @@
+{{- $backup := .Values.backup | default dict -}}
+{{- $backupKey := and $backup.url $backup.keySecret -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -19,6 +21,9 @@ spec:
     spec:
       # Variables of other services must not look like etcd's.
       enableServiceLinks: false
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ . | quote }}
+      {{- end }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -41,11 +46,15 @@ spec:
                   matchLabels: {{- include "synod.labels" . | nindent 20 }}
       containers:
         - name: synod
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: {{ include "synod.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+          {{- with and $backup.url $backup.credentialsSecret }}
+          envFrom:
+            - secretRef: {name: {{ . | quote }}}
+          {{- end }}
           args:
             - serve
             - --name=$(POD)
@@ -58,8 +67,13 @@ spec:
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --initial-cluster={{ include "synod.initialCluster" . }}
             - --initial-cluster-state={{ .Values.clusterState }}
+            {{- if include "synod.automatic" . }}
+            - --auto-replace
+            - --auto-scale
+            {{- else }}
             - --initial-cluster-founder={{ .Release.Name }}-0
-            - --initial-cluster-token={{ .Release.Namespace }}-{{ .Release.Name }}
+            {{- end }}
+            - --initial-cluster-token={{ include "synod.token" . }}
             {{- if .Values.tls.clientSecret }}
             - --cert-file=/tls/client/tls.crt
             - --key-file=/tls/client/tls.key
@@ -71,6 +85,19 @@ spec:
             - --peer-key-file=/tls/peer/tls.key
             - --peer-trusted-ca-file=/tls/peer/ca.crt
             - --peer-client-cert-auth
+            {{- if include "synod.automatic" . }}
+            # New pods and the hook connect from addresses that no member has.
+            - --peer-skip-client-san-verification
+            {{- end }}
+            {{- end }}
+            {{- if $backup.url }}
+            - {{ printf "--backup-url=%s" $backup.url | quote }}
+            {{- with $backup.retention }}
+            - --backup-retention={{ . }}
+            {{- end }}
+            {{- end }}
+            {{- if $backupKey }}
+            - --backup-key-file=/backup/key
             {{- end }}
             {{- range .Values.extraFlags }}
             - {{ . | quote }}
@@ -106,8 +133,14 @@ spec:
             {{- if .Values.tls.peerSecret }}
             - {name: peer-tls, mountPath: /tls/peer, readOnly: true}
             {{- end }}
-      {{- if or .Values.tls.clientSecret .Values.tls.peerSecret }}
+            {{- if $backupKey }}
+            - {name: backup-key, mountPath: /backup, readOnly: true}
+            {{- end }}
+      {{- if or .Values.tls.clientSecret .Values.tls.peerSecret $backupKey }}
       volumes:
+        {{- with $backupKey }}
+        - {name: backup-key, secret: {secretName: {{ . | quote }}}}
+        {{- end }}
         {{- with .Values.tls.clientSecret }}
         - {name: client-tls, secret: {secretName: {{ . | quote }}}}
         {{- end }}

@@ -1,0 +1,59 @@
+{{- if and (include "synod.automatic" .) (gt (int .Values.replicas) 0) }}
+# Removes members while their pods still run: the StatefulSet stops them all at once, which could cost the quorum.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ .Release.Name }}-scale
+  labels: {{- include "synod.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 1
+  template:
+    metadata:
+      # Not the members' labels, which the services select.
+      labels:
+        app.kubernetes.io/name: synod-scale
+        app.kubernetes.io/instance: {{ .Release.Name }}
+    spec:
+      restartPolicy: Never
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      containers:
+        - name: scale
+          image: {{ include "synod.image" . | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- $args := list "scale" (include "synod.initialCluster" .) (print "--initial-cluster-token=" (include "synod.token" .)) "--if-running" }}
+          {{- /* The first surplus pod reveals a larger cluster, even if the pods that stay are down. */}}
+          {{- $next := include "synod.host" (dict "pod" (printf "%s-%d" .Release.Name (int .Values.replicas)) "root" .) }}
+          {{- $args = append $args (printf "--also-ask=%s://%s:2380" (include "synod.peerScheme" .) $next) }}
+          {{- if .Values.tls.peerSecret }}
+          {{- $args = concat $args (list "--peer-cert-file=/tls/peer/tls.crt" "--peer-key-file=/tls/peer/tls.key" "--peer-trusted-ca-file=/tls/peer/ca.crt") }}
+          {{- end }}
+          args: {{ toJson $args }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          resources:
+            requests: {cpu: 10m, memory: 32Mi}
+      {{- with .Values.tls.peerSecret }}
+          volumeMounts:
+            - {name: peer-tls, mountPath: /tls/peer, readOnly: true}
+      volumes:
+        - {name: peer-tls, secret: {secretName: {{ . | quote }}}}
+      {{- end }}
+{{- end }}
