@@ -242,6 +242,16 @@ _failover command *flags:
     go build -C bench/failover -o ../../target/failover .
     target/failover {{command}} --synod target/release/synod --json target/failover-{{command}}.json --into docs/failover.md {{flags}}
 
+# What the continuous backup costs, and what it loses with all disks (docs/backup.md).
+backup *flags:
+    cargo build --release
+    bench/backup target/release/synod {{flags}}
+
+# Tests the continuous backup against SeaweedFS; needs `weed`.
+backup-s3:
+    cargo build --release
+    bench/backup-s3 target/release/synod
+
 # What each protocol gives and costs, and how that grows with the members; with `cargo xtask figures` into docs/figures/.
 family:
     cargo run --release -- bench family --markdown target/family.md

@@ -25,6 +25,9 @@ jobs:
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-deny
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       # The checkout belongs to another user than the container's.
       - run: git config --global --add safe.directory "$PWD"
       - run: .ci/run
