@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use synod_core::{Index, Machine, Wire};
 use synod_kv::Store;
 use synod_kv::snapshot::FrozenStore;
@@ -118,6 +119,10 @@ impl<'a, S: Source> Session<'a, S> {
         self.upload_changes(self.backup.journal.cut()).await?;
         if self.links.base.is_none() {
             self.finish_base().await;
+        }
+        // Otherwise the head is the next leader's.
+        if self.broken.is_none() && self.source.deposed().now_or_never().is_none() {
+            self.save_head().await?;
         }
         Ok(())
     }
