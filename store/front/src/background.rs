@@ -2,7 +2,8 @@
 //!
 //! [`run_long`] starts a thread for work that may take seconds. [`run_short`] queues small pieces of work, such as the
 //! next piece of a large response, to a small pool, so that ten thousand clients with large reads do not need ten
-//! thousand threads. [`run_reading`] has a larger pool, for work that may wait for the disk. All of them run at a lower priority than the event loop.
+//! thousand threads. [`run_reading`] has a larger pool, for work that may wait for the disk. [`run_upkeep`] has one thread,
+//! for work that no client waits for. All of them run at a lower priority than the event loop.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -22,6 +23,9 @@ pub const AT_A_TIME: usize = 1000;
 
 /// The niceness of the background threads.
 const PATIENT: i32 = 5;
+
+/// The niceness of upkeep. It leaves a tenth of a contended core, so that a busy member still frees its disk.
+const UPKEEP_NICENESS: i32 = 10;
 
 /// The size of the pool for small pieces of work.
 const THREADS_MAX: usize = 4;
@@ -56,6 +60,11 @@ pub fn run_reading<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static)
     READING.run(work)
 }
 
+/// As [`run_short`], for long work that no client waits for, such as that after a compaction. One piece runs at a time.
+pub fn run_upkeep<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+    UPKEEP.run(work)
+}
+
 /// Runs `work` with [`run_short`] if its input is larger than [`AT_ONCE_BYTES`], and inline otherwise.
 ///
 /// # Errors
@@ -88,11 +97,15 @@ type Work = Box<dyn FnOnce() + Send>;
 
 /// The pool for small pieces of work, shared by all members of this process.
 static POOL: LazyLock<Pool> = LazyLock::new(|| {
-    Pool::start(&POOL, "short", std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX))
+    let count = std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
+    Pool::start(&POOL, "short", count, PATIENT)
 });
 
 /// The pool for work that may wait for the disk.
-static READING: LazyLock<Pool> = LazyLock::new(|| Pool::start(&READING, "read", READERS));
+static READING: LazyLock<Pool> = LazyLock::new(|| Pool::start(&READING, "read", READERS, PATIENT));
+
+/// The thread for upkeep.
+static UPKEEP: LazyLock<Pool> = LazyLock::new(|| Pool::start(&UPKEEP, "upkeep", 1, UPKEEP_NICENESS));
 
 #[derive(Default)]
 struct Pool {
@@ -104,9 +117,10 @@ struct Pool {
 
 impl Pool {
     /// Starts the threads of `pool`, which wait until it is set to the result.
-    fn start(pool: &'static LazyLock<Pool>, name: &str, count: usize) -> Pool {
-        let begin =
-            |number| std::thread::Builder::new().name(format!("{name}-{number}")).spawn(|| pool.work());
+    fn start(pool: &'static LazyLock<Pool>, name: &str, count: usize, niceness: i32) -> Pool {
+        let begin = |number| {
+            std::thread::Builder::new().name(format!("{name}-{number}")).spawn(move || pool.work(niceness))
+        };
         // Fewer threads than planned are enough.
         let has_threads = (0..count).filter(|number| begin(*number).is_ok()).count() > 0;
         Pool { has_threads, ..Pool::default() }
@@ -128,8 +142,8 @@ impl Pool {
         self.ready.notify_one();
     }
 
-    fn work(&self) {
-        lower_priority();
+    fn work(&self, niceness: i32) {
+        priority::lower(niceness);
         loop {
             let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
             let waiting = self.ready.wait_while(queue, |queue| queue.is_empty());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use synod_core::Index;
 use synod_front::backend::Backend;
-use synod_front::background::run_long;
+use synod_front::background::{run_long, run_upkeep};
 use synod_kv::store::Reclaim;
 use synod_kv::values::Files;
 
@@ -45,7 +45,7 @@ pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decodin
         tokio::time::sleep(EVERY).await;
         let reclaim = node.store().write().take_reclaim();
         let reclaimed = match reclaim {
-            Some(reclaim) => run_long(|| Reclaim::run(reclaim)).await.ok(),
+            Some(reclaim) => run_upkeep(|| Reclaim::run(reclaim)).await.ok(),
             None => None,
         };
         if let Some(reclaimed) = &reclaimed {
