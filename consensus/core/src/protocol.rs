@@ -7,6 +7,7 @@ use crate::command::Batch;
 use crate::machine::SnapshotRef;
 use crate::members::{Change, Members};
 use crate::output::Output;
+use crate::repair::{Condition, Repairable};
 use crate::types::{Index, Lsn, NodeId, ReadId, Time};
 use crate::wire::Wire;
 
@@ -22,7 +23,7 @@ pub trait Protocol: Sized {
     /// A log record. Replaying all of them rebuilds the replica after a crash.
     type Record: Clone + fmt::Debug + Wire + Send + 'static;
     /// The protocol's options.
-    type Options: Clone + fmt::Debug + Default;
+    type Options: Clone + fmt::Debug + Default + Send;
 
     /// Where snapshots of the state are taken.
     const SNAPSHOTS: SnapshotPlaces = SnapshotPlaces::WhenDue;
@@ -35,6 +36,9 @@ pub trait Protocol: Sized {
     /// a snapshot of this replica at the same position: the log could then stand on a state that was rejected
     /// as false.
     const PEERS_ARE_HONEST: bool = true;
+
+    /// How a replica with damaged files is repaired from its peers. With `None` it refuses to start.
+    const REPAIR: Option<Repairable<Self>> = None;
 
     /// Opens a replica with the state found on its disk, or a new one if there is none.
     fn open(
@@ -219,11 +223,18 @@ pub struct Recovered<R> {
     /// The last delivery that the machine is known to have applied, with every record that it depends on:
     /// everything up to here is decided. Zero if unknown; more may have been applied.
     pub applied: Index,
+    /// Whether the files are damaged. A protocol is opened only once they are not.
+    pub condition: Condition<R>,
 }
 
 impl<R> Default for Recovered<R> {
     fn default() -> Self {
-        Recovered { records: Vec::new(), snapshot: None, applied: Index::ZERO }
+        Recovered {
+            records: Vec::new(),
+            snapshot: None,
+            applied: Index::ZERO,
+            condition: Condition::default(),
+        }
     }
 }
 

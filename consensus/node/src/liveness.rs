@@ -132,6 +132,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     pub(crate) fn detects_failures(&self) -> bool {
         P::COORDINATOR == Coordinator::Leader && self.settings.detection != Detection::Off
+            // To its peers, a member in repair is down.
+            && self.replica.repair_status().is_none()
     }
 
     pub(crate) fn liveness_deadline(&self) -> Option<Time> {

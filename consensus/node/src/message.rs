@@ -208,6 +208,8 @@ pub enum Envelope<M> {
     Reply(u64, MemberReply),
     /// A sign of life; only for peers of [`Level::BEATS`](synod_core::Level::BEATS).
     Beat(Beat),
+    /// A message between the programs that run the nodes, which a node ignores, and so do older releases.
+    Service(bytes::Bytes),
 }
 
 impl Wire for MemberRequest {
@@ -361,6 +363,10 @@ impl<M: Wire> Wire for Envelope<M> {
                 put_u64(out, *number);
                 reply.encode(out);
             }
+            Envelope::Service(message) => {
+                out.extend_from_slice(&[4]);
+                message.encode(out);
+            }
             Envelope::Beat(beat) => {
                 out.extend_from_slice(&[3]);
                 beat.encode(out);
@@ -374,7 +380,8 @@ impl<M: Wire> Wire for Envelope<M> {
             1 => Ok(Envelope::Request(from.u64("request's number")?, MemberRequest::decode(from)?)),
             2 => Ok(Envelope::Reply(from.u64("request's number")?, MemberReply::decode(from)?)),
             3 => Beat::decode(from).map(Envelope::Beat),
-            other => Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 3" }),
+            4 => from.bytes("message").map(Envelope::Service),
+            other => Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 4" }),
         }
     }
 }

@@ -127,8 +127,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Processes a message from an admitted peer.
     pub fn receive(&mut self, now: Time, from: NodeId, envelope: Envelope<P::Message>) {
         self.note_time(now);
-        self.on_heard(now, from);
+        // A member in repair cannot lead or vote, so its requests are no sign of life.
+        if !matches!(envelope, Envelope::Packet(synod_replica::Packet::Repair(_))) {
+            self.on_heard(now, from);
+        }
         match envelope {
+            Envelope::Service(_) => {}
             Envelope::Beat(beat) => self.on_beat(now, from, beat),
             Envelope::Packet(packet) => self.replica.receive(now, from, packet),
             Envelope::Request(number, request) => self.on_request(now, from, number, request),
@@ -150,6 +154,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
             DiskEvent::StageFailed(from, transfer) => self.replica.stage_failed(from, transfer),
         }
+    }
+
+    /// Replaces the log and the snapshot by new files, from memory: for damage that was found in them.
+    pub fn rewrite_files(&mut self) {
+        self.replica.want_snapshot();
+        // A snapshot is named after its position, so the state must move on.
+        self.submit_anywhere(M::State::encode(synod_core::NodeCommand::Noop));
     }
 
     /// Gives the protocol any number of changes at once, without a check: for tests of the protocol itself.

@@ -63,6 +63,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     fn update_peers(&mut self, now: Time) {
         if let Some((peers, barred)) = self.roster.update(now, self.context()) {
+            self.replica.set_repair_peers(peers.addresses.keys().copied());
             self.outside.host.set_peers(peers, barred);
         }
     }

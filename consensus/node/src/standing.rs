@@ -29,6 +29,8 @@ pub struct Standing {
     pub is_isolated: bool,
     /// Whether it has had no coordinator for longer than a failover should take.
     pub lacks_leader: bool,
+    /// Whether it takes no part until its damaged files are repaired.
+    pub is_repairing: bool,
 }
 
 impl Default for Standing {
@@ -43,6 +45,7 @@ impl Default for Standing {
             is_disk_stalled: false,
             is_isolated: false,
             lacks_leader: true,
+            is_repairing: false,
         }
     }
 }
@@ -139,6 +142,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             coordinator,
             is_isolated,
             lacks_leader: coordinator.is_none() && !is_failing_over,
+            is_repairing: self.replica.repair_status().is_some(),
             term: status.term,
             decided: status.decided.0,
             applied: self.replica.applied().0,

@@ -20,7 +20,7 @@ pub(crate) struct Start<'a, P: Protocol> {
 
 impl<'a, P: Protocol> Start<'a, P> {
     pub(crate) fn new(config: &'a Config<P::Options>, found: Recovered<P::Record>, now: Time) -> Self {
-        let Recovered { records, snapshot, applied } = found;
+        let Recovered { records, snapshot, applied, .. } = found;
         let state = snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.at);
         let is_restart = !records.is_empty();
         Start { config, now, records, snapshot, state, applied, is_restart }

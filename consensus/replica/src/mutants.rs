@@ -19,4 +19,12 @@ synod_core::thread_mutants! {
     DropsLogBehindTransfer,
     /// A member whose disk hangs accepts everything, and queues it in memory.
     QueuesForTheDisk,
+    /// A lost entry is replaced by whatever a peer has at its index, of any term.
+    RepairCopiesByIndex,
+    /// A lost entry is dropped because any peer lacks it, not only a leader.
+    RepairDropsOnAnyWord,
+    /// A member that has lost the end of its log takes the shortest log of its peers.
+    RepairTakesShortestLog,
+    /// A member that has lost the end of its log does not wait for all voters.
+    RepairTrustsOnePeer,
 }

@@ -7,6 +7,8 @@ use synod_core::{
     WireError,
 };
 
+use crate::repair::RepairMessage;
+
 /// The environment of a replica: its clients, and its disk and network.
 pub trait World<P: Protocol, M: Machine> {
     /// The disk and the network.
@@ -139,6 +141,8 @@ pub enum Packet<M> {
         /// Which transfer.
         transfer: TransferId,
     },
+    /// A message of a repair. Older releases ignore it.
+    Repair(RepairMessage),
 }
 
 /// A part of a snapshot on its way to a peer.
@@ -225,6 +229,10 @@ impl<M: Wire> Wire for Packet<M> {
                 out.extend_from_slice(&[1]);
                 return chunk.encode(out);
             }
+            Packet::Repair(message) => {
+                out.extend_from_slice(&[5]);
+                return message.encode(out);
+            }
             Packet::Held { transfer, .. } => (2, transfer),
             Packet::Arrived { transfer } => (3, transfer),
             Packet::Rejected { transfer } => (4, transfer),
@@ -243,11 +251,12 @@ impl<M: Wire> Wire for Packet<M> {
             2 => Packet::Held { transfer: from.u64("transfer")?, upto: from.u64("held bytes")? },
             3 => Packet::Arrived { transfer: from.u64("transfer")? },
             4 => Packet::Rejected { transfer: from.u64("transfer")? },
+            5 => Packet::Repair(RepairMessage::decode(from)?),
             other => {
                 return Err(WireError::Invalid {
                     what: "packet kind",
                     value: other.into(),
-                    allowed: "0 to 4",
+                    allowed: "0 to 5",
                 });
             }
         })

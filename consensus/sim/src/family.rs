@@ -60,6 +60,11 @@ pub trait Family: Sized + 'static {
         None
     }
 
+    /// Whether, as far as this replica knows, a decision is on a majority of the voters.
+    fn copies_on_majority(_protocol: &Self::Protocol) -> bool {
+        true
+    }
+
     /// The possible numbers of replicas.
     fn nodes() -> RangeInclusive<u64> {
         1..=9

@@ -73,6 +73,7 @@ kinds! {
     ZeroedEnd "zeroed-end" "The end of a log reads as zeros, long after it was synced.",
     FalseHint "false-hint" "All members are told that their connection to a healthy member has closed.",
     MissingHint "missing-hint" "Members learn late that a connection has closed.",
+    Decay "decay" "Files are damaged on any number of replicas, but one copy of each entry is left.",
 }
 
 /// A set of kinds.
@@ -281,6 +282,8 @@ pub enum Fault {
     DiskError { target: Target, trap: DiskTrap, down: Duration },
     /// The power fails, and durable data is corrupted.
     Harm { target: Target, damage: Damage, down: Duration },
+    /// Files are damaged that the cluster must repair.
+    Decay { draw: u64, down: Duration },
     /// A configuration change.
     Members { draw: u64 },
     /// A transfer of leadership.

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use synod_node::{Beat, Envelope};
-use synod_replica::Packet;
+use synod_replica::{Packet, RepairMessage};
 
 /// One line for a packet, without the bytes of snapshots.
 #[must_use]
@@ -21,6 +21,9 @@ pub fn show_packet<M: Debug>(packet: &Packet<M>) -> String {
             )
         }
         Packet::Held { upto, .. } => format!("Held {{ upto: {upto} }}"),
+        Packet::Repair(RepairMessage::Survey { .. }) => "Survey".to_owned(),
+        Packet::Repair(RepairMessage::Inventory { inventory, .. }) => format!("{inventory:?}"),
+        Packet::Repair(message) => format!("{message:?}"),
         Packet::Arrived { .. } => "Arrived".to_owned(),
         Packet::Rejected { .. } => "Rejected".to_owned(),
     }
@@ -39,6 +42,7 @@ pub fn show_envelope<M: Debug>(envelope: &Envelope<M>) -> String {
         Envelope::Packet(packet) => show_packet(packet),
         Envelope::Request(_, request) => format!("Request {{ {request:?} }}"),
         Envelope::Reply(_, reply) => format!("Response {{ {reply:?} }}"),
+        Envelope::Service(_) => "Service".to_owned(),
         Envelope::Beat(Beat { term, leader, unreachable, .. }) => {
             format!("Beat {{ term: {term}, leader: {leader:?}, unreachable: {unreachable:?} }}")
         }

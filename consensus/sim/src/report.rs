@@ -190,6 +190,7 @@ impl Report {
             ("membership requests granted", counts.changes_granted),
             ("removed members stopped", counts.departed),
             ("torn batches dropped", counts.torn),
+            ("repairs of damaged files", counts.repaired),
             ("stops with a named error", counts.stopped),
             ("snapshots saved", counts.saved),
             ("snapshots received", counts.installed),

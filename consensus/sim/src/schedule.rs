@@ -15,6 +15,9 @@ pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
     // The more kinds a seed has, the rarer each: a cluster that never decides anything shows little.
     let crowding = (plan.faults.kinds().count() as u32).saturating_sub(4).max(4);
     for kind in FaultKind::ALL.iter().copied() {
+        if kind == FaultKind::Decay && !plan.faults.has(kind) {
+            continue;
+        }
         let mut rng = rng.fork();
         if !plan.faults.has(kind) {
             continue;
@@ -26,6 +29,7 @@ pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
         let pace = plan.election * (1 + rng.below(16) as u32) / if often { 2 } else { 1 };
         let pace = match kind {
             FaultKind::Growth => plan.election,
+            FaultKind::Decay => pace.min(plan.safety / 4),
             FaultKind::Members | FaultKind::Transfer | FaultKind::OlderRelease => pace,
             _ => pace * crowding / 4,
         };
@@ -150,6 +154,7 @@ pub(crate) fn fault<O>(kind: FaultKind, rng: &mut Rng, plan: &Plan<O>) -> Option
         FaultKind::Misdirect => harm(rng, Damage::Misdirected),
         FaultKind::Stale => harm(rng, Damage::Stale),
         FaultKind::Wipe => harm(rng, Damage::Wiped),
+        FaultKind::Decay => Some(Fault::Decay { draw, down }),
         FaultKind::Members => Some(Fault::Members { draw }),
         FaultKind::Transfer => Some(Fault::Transfer { draw }),
         FaultKind::ZeroedEnd => harm(rng, Damage::ZeroedEnd),

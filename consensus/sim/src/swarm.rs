@@ -213,6 +213,8 @@ pub fn draw<F: Family, S: Subject>(
     for kind in FaultKind::ALL {
         let drawn = match mood {
             0 => false,
+            // It excludes the loss of members, so it is not in every seed with all faults.
+            _ if *kind == FaultKind::Decay => crate::machine::mix(3, seed).is_multiple_of(3),
             1 => true,
             _ => rng.chance(0.4),
         };
@@ -231,6 +233,10 @@ pub fn draw<F: Family, S: Subject>(
         faults = faults.without(FaultKind::Growth);
     }
     let nodes = if faults.has(FaultKind::Growth) { 1 } else { nodes };
+    if <F::Protocol as synod_core::Protocol>::REPAIR.is_none() || nodes == 1 && !faults.has(FaultKind::Growth)
+    {
+        faults = faults.without(FaultKind::Decay);
+    }
     let is_requested = rng.chance(0.5) || faults.has(FaultKind::Growth);
     let mut older = victims(&mut rng.fork(), nodes, nodes as usize);
     older.truncate(rng.between(1, nodes) as usize * usize::from(faults.has(FaultKind::OlderRelease)));
@@ -266,6 +272,8 @@ pub fn draw<F: Family, S: Subject>(
     // Liars use up the faults that the protocol tolerates, so no other replica may be lost for good. And with
     // configuration changes, a majority of the new members may be a minority of the present ones.
     let victims = match (liars.is_empty(), faults.has(FaultKind::Members) || faults.has(FaultKind::Growth)) {
+        // A repair may need an answer from every voter.
+        _ if faults.has(FaultKind::Decay) => liars.clone(),
         (true, false) => victims,
         _ => liars.clone(),
     };
@@ -397,8 +405,13 @@ pub fn long_life<F: Family, S: Subject>(
         ..RunOptions::default()
     };
     let mut plan = draw::<F, S>(seed, &wishes)?;
-    let for_short_runs =
-        [FaultKind::Byzantine, FaultKind::Bandwidth, FaultKind::Growth, FaultKind::OlderRelease];
+    let for_short_runs = [
+        FaultKind::Byzantine,
+        FaultKind::Bandwidth,
+        FaultKind::Growth,
+        FaultKind::OlderRelease,
+        FaultKind::Decay,
+    ];
     plan.faults = for_short_runs.into_iter().fold(FaultSet::all(), FaultSet::without);
     plan.changes = Changes::Direct;
     plan.is_automatic = manages_members::<F::Protocol>() && F::finality(&plan.options) == Finality::Certain;

@@ -99,8 +99,13 @@ pub(crate) async fn open<P: Described + Send + 'static, S: StateMachine>(
     if found.is_some() && !synod_wal::has_log(&disk).map_err(Error::start)? {
         return Err(lost());
     }
-    let options =
-        LogOptions { synced_before: AppliedFile::synced_before(directory), ..LogOptions::default() };
+    let on_damage =
+        synod_wal::OnDamage::among::<P>(found.as_ref().map_or(0, |file| file.peers().addresses.len()));
+    let options = LogOptions {
+        on_damage,
+        synced_before: AppliedFile::synced_before(directory),
+        ..LogOptions::default()
+    };
     let identity = synod_wal::Identity { cluster, node: id };
     let (log, recovery) = Log::open(Arc::new(disk), identity, options).map_err(Error::start)?;
     recovery.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));

@@ -53,8 +53,7 @@ impl Superseded {
         let mut names: Vec<String> = self.segments.drain(..).map(names::segment).collect();
         let snapshot = std::mem::replace(&mut self.snapshot, Index::ZERO);
         if snapshot > Index::ZERO {
-            let failed = |error| LogError::io("listing", self.disk.path(""), error);
-            let contents = names::sort_out(&self.disk.list().map_err(failed)?, |name| self.disk.path(name))?;
+            let contents = names::list(&*self.disk)?;
             names.extend(
                 contents
                     .snapshots

@@ -44,6 +44,14 @@ pub trait Disk: Send + Sync {
     /// If there is no such file, if it is a symbolic link or not a regular file, or if permission is denied.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
+    /// Opens a file for reads that reach the disk, and leave the page cache as it is.
+    ///
+    /// # Errors
+    /// As [`Disk::open`].
+    fn open_uncached(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        self.open(name)
+    }
+
     /// Renames a file, and atomically replaces one that has the new name.
     ///
     /// # Errors

@@ -183,6 +183,23 @@ impl LogError {
         LogError::Io { action, file, source: Arc::new(source) }
     }
 
+    /// What is damaged or missing, if that is the error; without the advice for a member that cannot repair it.
+    #[must_use]
+    pub fn damage(&self) -> Option<String> {
+        match self {
+            LogError::Damaged(damage) => Some(damage.to_string()),
+            LogError::MissingSegment { file } | LogError::MissingSnapshot { file, .. } => {
+                Some(format!("{file} is missing"))
+            }
+            LogError::MissingLog { folder, .. } => Some(format!("{folder} has no log")),
+            LogError::Misnamed { file, .. } => Some(format!("{file} was renamed or overwritten")),
+            LogError::Io { action: "reading", file, source } if is_media_error(source) => {
+                Some(format!("{file} cannot be read: {source}"))
+            }
+            _ => None,
+        }
+    }
+
     /// Whether this error ends the log.
     #[must_use]
     pub fn is_fatal(&self) -> bool {
@@ -196,6 +213,12 @@ impl LogError {
     }
 }
 
+/// Whether the device could not read a sector.
+#[must_use]
+pub fn is_media_error(error: &io::Error) -> bool {
+    rustix::io::Errno::from_io_error(error) == Some(rustix::io::Errno::IO)
+}
+
 /// Whether the disk or a quota is full.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
@@ -204,7 +227,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 impl From<LogError> for io::Error {
     fn from(error: LogError) -> io::Error {
         let kind = match &error {
-            LogError::Io { source, .. } => source.kind(),
+            LogError::Io { source, .. } if error.damage().is_none() => source.kind(),
             LogError::NoSpace { .. } => io::ErrorKind::StorageFull,
             LogError::MissingSnapshot { .. } => io::ErrorKind::NotFound,
             _ => io::ErrorKind::InvalidData,

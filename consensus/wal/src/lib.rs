@@ -7,6 +7,7 @@
 //!
 //! - [`Log`]: append, sync, checkpoint. [`Recovery`]: what a folder held.
 //! - [`Snapshots`]: write one ([`SnapshotWriter`]), receive one ([`Incoming`]), read one ([`SnapshotFile`]).
+//! - [`OutlinedLog`]: a log that can be repaired from peers. [`Scrubber`]: finds damage while it runs.
 //! - [`Disk`]: [`RealDisk`] for the server, [`MemoryDisk`] for tests and simulations.
 //! - [`recover`]: the rule that tells a torn write from corruption. [`segment`]: the format.
 //!
@@ -55,9 +56,13 @@ mod memory;
 mod memory_file;
 pub mod mutants;
 mod names;
+mod note;
+mod outlined;
 mod real;
 pub mod recover;
 mod retired;
+mod salvage;
+mod scrub;
 pub mod segment;
 mod snapshot;
 mod snapshot_file;
@@ -66,13 +71,16 @@ mod window;
 
 pub use checkpoint::{BATCH_BYTES_MAX, RECORD_BYTES_MAX, Superseded};
 pub use disk::{Disk, DiskFile, Entry, EntryKind};
-pub use error::{Damage, LogError};
+pub use error::{Damage, LogError, is_media_error};
 pub use log::{Log, LogOptions, OnDamage, Statistics};
 pub use memory::{Fate, Fault, MemoryDisk, Operation, OperationKind, Unsynced};
 pub use names::{has_log, snapshots_on};
+pub use outlined::OutlinedLog;
 pub use real::RealDisk;
 pub use recover::{Recovery, TornTail};
 pub use retired::Retired;
+pub use salvage::{FoundBatch, batches_on};
+pub use scrub::Scrubber;
 pub use segment::Identity;
 pub use snapshot::Snapshots;
 pub use snapshot_file::{CHUNK_BYTES, SNAPSHOT_BYTES_MAX, SnapshotFile};

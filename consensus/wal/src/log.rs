@@ -20,6 +20,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use synod_core::repair::Condition;
 use synod_core::{Index, Wire};
 
 use crate::checkpoint::{MakeError, Superseded, put_record, write_checkpoint};
@@ -27,7 +28,10 @@ use crate::disk::{Disk, DiskFile};
 use crate::error::{Damage, LogError, is_full};
 use crate::mutants::Mutant;
 use crate::names;
+use crate::note::End;
 use crate::recover::{Recovery, recover};
+use crate::salvage::recover_or_salvage;
+use crate::scrub::{Extent, Scrubber};
 use crate::segment::{
     BATCH_HEADER_BYTES, Checkpoint, HEADER_BYTES, Header, Identity, Kind, PAGE_BYTES, Run, TRAILER_BYTES_MAX,
     seal_batch,
@@ -58,9 +62,17 @@ pub struct LogOptions {
 pub enum OnDamage {
     /// Refuse to open: the member must not continue with a part of its state.
     Refuse,
-    /// Open, report the damage in [`Recovery::damage`], and accept nothing but a checkpoint: for a protocol
-    /// that gets the lost records from its peers and then writes its whole state.
-    Report,
+    /// Open, return what is left in [`Recovery::condition`], and accept nothing but a checkpoint: for a member that gets
+    /// the rest from its peers. Only for a log that has existed, because a missing one counts as damage.
+    Salvage,
+}
+
+impl OnDamage {
+    /// The choice for a member that has run before, and knows of so many members, itself included.
+    #[must_use]
+    pub fn among<P: synod_core::Protocol>(members: usize) -> OnDamage {
+        if P::REPAIR.is_some() && members > 1 { OnDamage::Salvage } else { OnDamage::Refuse }
+    }
 }
 
 impl Default for LogOptions {
@@ -79,8 +91,8 @@ impl Default for LogOptions {
 /// Invariants: at most one batch is written and not yet synced; no place in a file is written twice; after a
 /// failed write or sync every call returns that error, for ever.
 pub struct Log {
-    disk: Arc<dyn Disk>,
-    identity: Identity,
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) identity: Identity,
     options: LogOptions,
     /// The live segments, ascending.
     segments: Vec<u64>,
@@ -91,7 +103,10 @@ pub struct Log {
     /// The sequence number of the first record in `buffer`.
     next: u64,
     /// The last applied position whose records are durable; stored with the next batch.
-    applied: Index,
+    pub(crate) applied: Index,
+    /// The snapshot that the log stands on.
+    pub(crate) snapshot: Index,
+    scrubber: Scrubber,
     /// The size of the next segment.
     segment_bytes: u64,
     written: Written,
@@ -165,12 +180,23 @@ impl Log {
         options: LogOptions,
         ahead: impl FnOnce(&SnapshotFile),
     ) -> Result<(Log, Recovery), LogError> {
-        let found =
-            recover(&disk, identity, options.on_damage == OnDamage::Refuse, options.synced_before, ahead)?;
+        let found = match options.on_damage {
+            OnDamage::Refuse => recover(&disk, identity, options.synced_before, ahead)?,
+            OnDamage::Salvage => recover_or_salvage(&disk, identity, options.synced_before, ahead)?,
+        };
+        let damage = match &found.recovery.condition {
+            Condition::Damaged(salvage) => {
+                let (file, what) = (disk.path(""), salvage.cause.clone());
+                Some(Damage { file, offset: 0, from_sequence: 0, to_sequence: None, what })
+            }
+            _ => None,
+        };
         for name in &found.obsolete {
             disk.remove(name).map_err(|error| LogError::io("removing", disk.path(name), error))?;
         }
         let mut log = Log {
+            scrubber: Scrubber::new(disk.clone(), identity),
+            snapshot: found.recovery.snapshot.as_ref().map_or(Index::ZERO, SnapshotFile::at),
             disk,
             identity,
             options,
@@ -184,12 +210,12 @@ impl Log {
             written: Written::Durable,
             following: None,
             fatal: None,
-            damage: found.recovery.damage.clone(),
+            damage,
             statistics: Statistics::default(),
         };
         // The names of files may not be durable if the process was killed before it synced the folder.
         log.sync_dir()?;
-        if let (Some(last), None) = (found.last, &log.damage) {
+        if let Some(last) = found.last {
             let header = last.header;
             if last.length > header.capacity {
                 // Frees preallocated zeros: only the last segment has any.
@@ -203,6 +229,7 @@ impl Log {
                 }
                 let active = Active { file: last.file, header, salt: header.salt(), end: last.end };
                 log.active = Some(active);
+                log.publish();
             } else {
                 // Data after the last batch stays: no place is ever written twice.
                 log.start_segment(0)?;
@@ -220,7 +247,7 @@ impl Log {
     /// # Errors
     /// As [`Log::open`].
     pub fn examine(disk: Arc<dyn Disk>, identity: Identity) -> Result<(Recovery, u64), LogError> {
-        let found = recover(&disk, identity, true, 0, |_| ())?;
+        let found = recover(&disk, identity, 0, |_| ())?;
         Ok((found.recovery, found.next))
     }
 
@@ -333,6 +360,7 @@ impl Log {
         self.end_if_failed("syncing", number, result)?;
         self.written = Written::Durable;
         self.statistics.syncs += 1;
+        self.scrubber.extent().durable_before = self.next;
         Ok(())
     }
 
@@ -445,6 +473,7 @@ impl Log {
         let applied = self.applied;
         // Otherwise the rename would free that segment, on the log's own thread.
         let replaced = self.disk.retire(&names::segment(number));
+        self.scrubber.extent().segments.clear();
         let placed = self.place_segment(&mut header, |header, file| {
             let bytes = write_checkpoint(header, file, records, applied)?;
             header.checkpoint = Some(Checkpoint { bytes, ..checkpoint });
@@ -454,6 +483,7 @@ impl Log {
         });
         if let Err(LogError::NoSpace { .. }) = placed {
             self.following = Some(following);
+            self.publish();
         }
         if let Some(fatal) = self.fatal.clone() {
             // The rename may not be durable, and a second sync proves nothing: the segment must stay whole.
@@ -476,6 +506,27 @@ impl Log {
         Snapshots::new(self.disk.clone(), self.identity.cluster)
     }
 
+    /// Checks this log's files, on any thread.
+    #[must_use]
+    pub fn scrubber(&self) -> Scrubber {
+        self.scrubber.clone()
+    }
+
+    /// Shows the present files to the scrub.
+    fn publish(&self) {
+        let mut extent = self.scrubber.extent();
+        let durable_before =
+            if self.written == Written::InFlight { extent.durable_before } else { self.next };
+        *extent = Extent { segments: self.segments.clone(), snapshot: self.snapshot, durable_before };
+    }
+
+    /// Where the log ends, if everything that was appended is durable.
+    pub(crate) fn durable_end(&self) -> Option<End> {
+        let active =
+            self.active.as_ref().filter(|_| self.records == 0 && self.written != Written::InFlight)?;
+        Some(End { sequence: self.next, segment: active.header.number, offset: active.end })
+    }
+
     /// Counters since the log was opened.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
@@ -493,7 +544,7 @@ impl Log {
     }
 
     /// Stores a fatal error, which every later call returns.
-    fn end<T>(&mut self, error: LogError) -> Result<T, LogError> {
+    pub(crate) fn end<T>(&mut self, error: LogError) -> Result<T, LogError> {
         if error.is_fatal() {
             self.fatal.get_or_insert(error.clone());
         }
@@ -533,6 +584,7 @@ impl Log {
             header.capacity = HEADER_BYTES as u64 + size.max(needed + 1);
             Ok(())
         })?;
+        self.publish();
         if let (Some(old), Some((number, end))) = (old, before) {
             self.shrink(old.file.as_ref(), number, end)?;
         }
@@ -631,6 +683,8 @@ impl Log {
     fn superseded(&mut self, base: u64, snapshot: Index) -> Superseded {
         let before = self.segments.partition_point(|number| *number < base);
         let segments = self.segments.drain(..before).collect();
+        self.snapshot = snapshot;
+        self.publish();
         Superseded::new(self.disk.clone(), segments, snapshot)
     }
 }

@@ -2,6 +2,10 @@
 //! bugs.
 
 synod_core::thread_mutants! {
+    /// The outline of the log leaves out votes, so a repaired member forgets them.
+    OutlineOmitsVotes,
+    /// A log whose end is lost counts as complete up to the damage.
+    SalvageIgnoresLostEnd,
     /// Confirms a batch without having synced it (etcd's --unsafe-no-fsync, NATS 2.12.1).
     LogConfirmsUnsynced,
     /// Tries a failed sync again and believes the second answer (fsyncgate).

@@ -4,6 +4,7 @@
 //! lock                         held while the folder is in use
 //! log-0000000000000007         segment 7 of the log
 //! snapshot-00000000000003e8    the state after delivery 1000
+//! outline                      what the log holds, without the commands
 //! *.tmp                        an incomplete file; deleted when the folder is opened
 //! ```
 //!
@@ -44,8 +45,15 @@ fn number(name: &str, prefix: &str) -> Option<u64> {
     plain.then(|| u64::from_str_radix(digits, 16).ok()).flatten()
 }
 
+/// The log's files on a disk.
+pub(crate) fn list(disk: &dyn crate::Disk) -> Result<Contents, LogError> {
+    let entries =
+        disk.list().map_err(|error| LogError::io("listing the data directory", disk.path(""), error))?;
+    sort_out(&entries, |name| disk.path(name))
+}
+
 /// Lists the log's files in a folder. An entry with such a name must be a regular file.
-pub(crate) fn sort_out(entries: &[Entry], path: impl Fn(&str) -> String) -> Result<Contents, LogError> {
+fn sort_out(entries: &[Entry], path: impl Fn(&str) -> String) -> Result<Contents, LogError> {
     let mut contents = Contents::default();
     for entry in entries {
         let name = entry.name.as_str();

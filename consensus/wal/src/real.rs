@@ -10,6 +10,7 @@ use rustix::fs::OFlags;
 use crate::disk::{Disk, DiskFile, Entry, EntryKind};
 use crate::error::LogError;
 use crate::retired::Retired;
+use crate::segment::PAGE_BYTES;
 
 /// The lock file of a folder.
 const LOCK_NAME: &str = "lock";
@@ -205,6 +206,14 @@ impl Disk for RealDisk {
         Ok(RealFile::shared(self.open_file(name)?))
     }
 
+    #[cfg(target_os = "linux")]
+    fn open_uncached(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        let file = self.open_file(name)?;
+        // Some file systems have no direct reads.
+        let is_direct = rustix::fs::fcntl_setfl(&file, OFlags::DIRECT).is_ok();
+        Ok(Box::new(RealFile { file, is_direct }))
+    }
+
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         fs::rename(self.place(from), self.place(to))
     }
@@ -226,32 +235,56 @@ impl Disk for RealDisk {
 }
 
 /// An open file of the operating system (close-on-exec, as all files opened by the standard library).
-struct RealFile(File);
+struct RealFile {
+    file: File,
+    /// Whether reads bypass the page cache, and so must be aligned.
+    is_direct: bool,
+}
 
 impl RealFile {
     /// Takes the shared lock that keeps [`Retired`] from shortening the file.
     fn shared(file: File) -> Box<dyn DiskFile> {
         // Where there are no locks, `Retired` gets none either.
         let _ = file.try_lock_shared();
-        Box::new(RealFile(file))
+        Box::new(RealFile { file, is_direct: false })
+    }
+
+    fn read_aligned(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        let skipped = (offset % PAGE_BYTES as u64) as usize;
+        let (needed, from) = (skipped + buffer.len(), offset - skipped as u64);
+        let mut memory = vec![0; needed + 2 * PAGE_BYTES];
+        let start = memory.as_ptr().addr().wrapping_neg() % PAGE_BYTES;
+        let pages = &mut memory[start..start + needed.next_multiple_of(PAGE_BYTES)];
+        let mut done = 0;
+        while done < needed {
+            // Only the end of the file leaves a part of a page.
+            let read = if done % PAGE_BYTES == 0 {
+                self.file.read_at(&mut pages[done..], from + done as u64)?
+            } else {
+                0
+            };
+            done += Some(read).filter(|read| *read > 0).ok_or(io::ErrorKind::UnexpectedEof)?;
+        }
+        buffer.copy_from_slice(&pages[skipped..needed]);
+        Ok(())
     }
 }
 
 impl DiskFile for RealFile {
     fn length(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn preallocate(&self, length: u64) -> io::Result<()> {
         use rustix::fs::FallocateFlags;
         use rustix::io::Errno;
         loop {
-            match rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, length) {
+            match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, length) {
                 Ok(()) => return Ok(()),
                 Err(Errno::INTR) => {}
                 // The file system cannot reserve room: only set the length.
                 Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                    return if self.length()? < length { self.0.set_len(length) } else { Ok(()) };
+                    return if self.length()? < length { self.file.set_len(length) } else { Ok(()) };
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -259,21 +292,25 @@ impl DiskFile for RealFile {
     }
 
     fn shrink(&self, length: u64) -> io::Result<()> {
-        self.0.set_len(length)
+        self.file.set_len(length)
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(buffer, offset)
+        if self.is_direct {
+            self.read_aligned(offset, buffer)
+        } else {
+            self.file.read_exact_at(buffer, offset)
+        }
     }
 
     #[cfg(target_os = "linux")]
     fn read_cached_at(&self, offset: u64, buffer: &mut [u8]) -> bool {
         let (length, flags) = (buffer.len(), rustix::io::ReadWriteFlags::NOWAIT);
-        rustix::io::preadv2(&self.0, &mut [io::IoSliceMut::new(buffer)], offset, flags) == Ok(length)
+        rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], offset, flags) == Ok(length)
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+        self.file.write_all_at(bytes, offset)
     }
 
     #[cfg(target_os = "linux")]
@@ -285,7 +322,7 @@ impl DiskFile for RealFile {
         let end = (offset + bytes.len() as u64) / LARGEST_PAGE_BYTES * LARGEST_PAGE_BYTES;
         while offset < end {
             let length = ((offset + 1).next_multiple_of(PIECE_BYTES).min(end) - offset) as usize;
-            match pwritev2(&self.0, &[io::IoSlice::new(&bytes[..length])], offset, UNCACHED) {
+            match pwritev2(&self.file, &[io::IoSlice::new(&bytes[..length])], offset, UNCACHED) {
                 // The kernel or the file system does not offer it, and nothing was written.
                 Ok(0) | Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => break,
                 Ok(written) => (offset, bytes) = (offset + written as u64, &bytes[written..]),
@@ -297,19 +334,24 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.0.sync_all()
+        self.file.sync_all()
     }
 
     #[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
     fn settle(&self, from: u64) -> io::Result<()> {
-        self.0.sync_data()?;
+        self.file.sync_data()?;
         // The kernel keeps a page that is dropped only in part.
         #[cfg(target_os = "linux")]
-        rustix::fs::fadvise(&self.0, from - from % LARGEST_PAGE_BYTES, None, rustix::fs::Advice::DontNeed)?;
+        rustix::fs::fadvise(
+            &self.file,
+            from - from % LARGEST_PAGE_BYTES,
+            None,
+            rustix::fs::Advice::DontNeed,
+        )?;
         Ok(())
     }
 }

@@ -35,7 +35,8 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_core::Index;
+use synod_core::repair::{Condition, Salvage};
+use synod_core::{Index, Recovered, Wire, WireError};
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Damage, LogError};
@@ -52,8 +53,8 @@ use crate::window::Window;
 /// The contents of a data folder.
 #[derive(Debug, Default)]
 pub struct Recovery {
-    /// Every record since the last checkpoint, in order, the checkpoint's own first; up to the damage, if there
-    /// is any.
+    /// Every record since the last checkpoint, in order, the checkpoint's own first. For a damaged log, see
+    /// [`Salvage`].
     pub records: Vec<Bytes>,
     /// The snapshot that the last checkpoint names. The records apply on top of it.
     pub snapshot: Option<SnapshotFile>,
@@ -65,15 +66,40 @@ pub struct Recovery {
     pub unused_snapshots: Vec<Index>,
     /// The batch that was being written when the power failed, if any. No part of it was ever acknowledged.
     pub torn: Option<TornTail>,
-    /// Acknowledged records that cannot be read; only with [`OnDamage::Report`](crate::OnDamage).
-    pub damage: Option<Damage>,
-    /// The records that can be read after the damage.
-    pub after_damage: Vec<Bytes>,
+    /// Whether the files are damaged; only with [`OnDamage::Salvage`](crate::OnDamage).
+    pub condition: Condition<Bytes>,
     /// The folder held no log: the member is new, or its disk was wiped. The caller must tell which: a member
     /// that has voted must not come back without its votes.
     pub fresh: bool,
     /// Warnings for the operator.
     pub warnings: Vec<String>,
+}
+
+impl Recovery {
+    /// The decoded records, and their snapshot. `applied` is what the caller knows from elsewhere.
+    ///
+    /// # Errors
+    /// The number of the first record that cannot be decoded, and why.
+    pub fn decode<R: Wire>(self, applied: Index) -> Result<Recovered<R>, (usize, WireError)> {
+        let decode = |records: Vec<Bytes>| -> Result<Vec<R>, _> {
+            let one = |(number, bytes)| R::decode_all(bytes).map_err(|error| (number, error));
+            records.into_iter().enumerate().map(one).collect()
+        };
+        let condition = match self.condition {
+            Condition::Unrepairable => Condition::Unrepairable,
+            Condition::Intact => Condition::Intact,
+            Condition::Damaged(Salvage { cause, outline, is_complete, others }) => {
+                Condition::Damaged(Salvage { cause, outline, is_complete, others: decode(others)? })
+            }
+        };
+        let snapshot = self.snapshot.map(|snapshot| snapshot.to_ref());
+        Ok(Recovered {
+            records: decode(self.records)?,
+            snapshot,
+            applied: self.applied.max(applied),
+            condition,
+        })
+    }
 }
 
 /// A batch that was dropped because its write had not finished.
@@ -115,14 +141,11 @@ pub(crate) struct LastSegment {
 pub(crate) fn recover(
     disk: &Arc<dyn Disk>,
     identity: Identity,
-    refuse_damage: bool,
     synced_before: u64,
     ahead: impl FnOnce(&SnapshotFile),
 ) -> Result<OpenedLog, LogError> {
     let folder = disk.path("");
-    let entries =
-        disk.list().map_err(|error| LogError::io("listing the data directory", folder.clone(), error))?;
-    let contents = names::sort_out(&entries, |name| disk.path(name))?;
+    let contents = names::list(&**disk)?;
     if contents.segments.is_empty() {
         if let Some(newest) = contents.snapshots.last() {
             return Err(LogError::MissingLog { folder, snapshot: names::snapshot(*newest) });
@@ -131,7 +154,7 @@ pub(crate) fn recover(
         let obsolete = contents.temporaries;
         return Ok(OpenedLog { recovery, segments: Vec::new(), last: None, next: 1, obsolete });
     }
-    let mut reader = Reader::new(disk.as_ref(), identity, refuse_damage);
+    let mut reader = Reader::new(disk.as_ref(), identity);
     let live = reader.live_segments(&contents.segments)?;
     let base = live[0].header;
     let at = Index(base.checkpoint.map_or(0, |checkpoint| checkpoint.snapshot));
@@ -210,7 +233,6 @@ struct Segment {
 struct Reader<'a> {
     disk: &'a dyn Disk,
     identity: Identity,
-    refuse_damage: bool,
     recovery: Recovery,
     /// The sequence number of the next record.
     expected: u64,
@@ -218,9 +240,9 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn new(disk: &'a dyn Disk, identity: Identity, refuse_damage: bool) -> Self {
+    fn new(disk: &'a dyn Disk, identity: Identity) -> Self {
         let recovery = Recovery::default();
-        Reader { disk, identity, refuse_damage, recovery, expected: 1, buffer: Vec::new() }
+        Reader { disk, identity, recovery, expected: 1, buffer: Vec::new() }
     }
 
     /// Returns the live segments: from the newest one that begins with a checkpoint, or from the first, to the
@@ -435,8 +457,7 @@ impl<'a> Reader<'a> {
             self.expected = batch.records.next();
             return Some(());
         }
-        let damaged = self.recovery.damage.is_some();
-        let records = if damaged { &mut self.recovery.after_damage } else { &mut self.recovery.records };
+        let records = &mut self.recovery.records;
         let before = records.len();
         let Some(applied) = split_body(body, batch.records.count, records) else {
             records.truncate(before);
@@ -503,7 +524,7 @@ impl<'a> Reader<'a> {
         self.damaged(path, at, None, what.to_owned())
     }
 
-    /// Refuses the damage, or stores the first one for the report.
+    /// Refuses the damage.
     fn damaged(
         &mut self,
         path: &str,
@@ -517,16 +538,7 @@ impl<'a> Reader<'a> {
             return Ok(());
         }
         let (file, from_sequence) = (path.to_owned(), self.expected);
-        let damage = Damage { file, offset: offset as u64, from_sequence, to_sequence, what };
-        if self.refuse_damage {
-            return Err(LogError::Damaged(damage));
-        }
-        if self.recovery.damage.is_none() {
-            self.recovery.damage = Some(damage);
-        } else {
-            self.recovery.warnings.push(damage.to_string());
-        }
-        Ok(())
+        Err(LogError::Damaged(Damage { file, offset: offset as u64, from_sequence, to_sequence, what }))
     }
 }
 
@@ -632,7 +644,7 @@ mod tests {
                 let bytes = made_up(&header, length, &claims);
                 disk.edit(&names::segment(number), |file| *file = bytes);
             }
-            for on_damage in [OnDamage::Refuse, OnDamage::Report] {
+            for on_damage in [OnDamage::Refuse, OnDamage::Salvage] {
                 let options = LogOptions { segment_bytes_first: 4096, on_damage, ..LogOptions::default() };
                 let Ok((mut log, _)) = Log::open(Arc::new(disk.clone()), IDENTITY, options) else { continue };
                 log.checkpoint(Index::ZERO, &[1u64]).expect("nothing is wrong with the disk");

@@ -67,9 +67,17 @@ struct Cache {
 
 impl SnapshotFile {
     pub(crate) fn open(disk: &Arc<dyn Disk>, cluster: u64, at: Index) -> Result<SnapshotFile, LogError> {
-        let name = names::snapshot(at);
-        let path = disk.path(&name);
-        let file = match disk.open(&name) {
+        SnapshotFile::of(disk.open(&names::snapshot(at)), &**disk, cluster, at)
+    }
+
+    pub(crate) fn of(
+        opened: io::Result<Box<dyn DiskFile>>,
+        disk: &dyn Disk,
+        cluster: u64,
+        at: Index,
+    ) -> Result<SnapshotFile, LogError> {
+        let path = disk.path(&names::snapshot(at));
+        let file = match opened {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(LogError::MissingSnapshot { file: path, others: String::new() });
@@ -131,11 +139,18 @@ impl SnapshotFile {
     /// # Errors
     /// [`LogError::Damaged`] with the first corrupted chunk, or [`LogError::Io`].
     pub fn verify(&self) -> Result<(), LogError> {
+        self.verify_paced(&mut |_| true)
+    }
+
+    pub(crate) fn verify_paced(&self, pace: &mut dyn FnMut(usize) -> bool) -> Result<(), LogError> {
         let mut cache = Cache::default();
         let mut sum = 0;
         for number in 0..self.shared.bytes.div_ceil(CHUNK_BYTES as u64) {
             self.shared.load(number, &mut cache)?;
             sum = crc32c::crc32c_append(sum, &cache.chunk);
+            if !pace(cache.chunk.len()) {
+                return Ok(());
+            }
         }
         if sum != self.shared.sum {
             return Err(rotten(&self.shared.path, 0, "the file does not match its checksum".to_owned()));

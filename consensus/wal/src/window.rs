@@ -39,7 +39,7 @@ impl<'a> Window<'a> {
     ///
     /// # Errors
     /// If the file cannot be read.
-    fn at(&mut self, at: usize, length: usize) -> io::Result<Option<&[u8]>> {
+    pub(crate) fn at(&mut self, at: usize, length: usize) -> io::Result<Option<&[u8]>> {
         let Some(end) = at.checked_add(length).filter(|end| *end <= self.length) else { return Ok(None) };
         if at < self.from || end > self.from + self.bytes.len() {
             self.from = at;

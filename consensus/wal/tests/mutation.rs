@@ -147,15 +147,19 @@ proptest! {
         for accident in &accidents {
             happen(&disk, accident);
         }
-        for on_damage in [OnDamage::Refuse, OnDamage::Report] {
+        for on_damage in [OnDamage::Refuse, OnDamage::Salvage] {
             let copy = disk.duplicate();
             let options = LogOptions { on_damage, ..OPTIONS };
             let opened = Log::open(Arc::new(copy.clone()), IDENTITY, options);
             match opened {
                 Ok((_, found)) => {
                     let readable = found.snapshot.as_ref().is_none_or(|snapshot| snapshot.verify().is_ok());
-                    prop_assert!(on_damage == OnDamage::Report || found.damage.is_none());
-                    if readable {
+                    let is_damaged = matches!(found.condition, synod_core::repair::Condition::Damaged(_));
+                    prop_assert!(on_damage == OnDamage::Salvage || !is_damaged);
+                    if is_damaged {
+                        let numbers: Vec<u64> = found.records.iter().map(support::number).collect();
+                        prop_assert!(numbers.windows(2).all(|pair| pair[1] == pair[0] + 1));
+                    } else if readable {
                         row(&found);
                     }
                 }

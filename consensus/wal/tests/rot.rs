@@ -235,28 +235,23 @@ fn a_batch_is_valid_in_its_own_place_alone() {
     assert!(two.len() > one.len() && judge(&disk, 6, "the first segment's batch in the second"));
 }
 
-/// With `Report` a damaged log opens, returns the records before and after the damage, accepts no record, and
+/// With `Salvage` a damaged log opens, returns the records before and after the damage, accepts no record, and
 /// is whole again after a checkpoint.
 #[test]
 fn damage_is_reported_and_repaired_by_a_checkpoint() {
     let (disk, acknowledged) = folder(Marked::No);
     let name = log_files(&disk)[1].clone();
     disk.edit(&name, |bytes| bytes[300] ^= 4);
-    let options = synod_wal::LogOptions { on_damage: OnDamage::Report, ..support::OPTIONS };
+    let options = synod_wal::LogOptions { on_damage: OnDamage::Salvage, ..support::OPTIONS };
     let (mut log, found) =
         synod_wal::Log::open(std::sync::Arc::new(disk.clone()), support::IDENTITY, options)
             .expect("it reports");
-    let damage = found.damage.clone().expect("there is damage");
-    assert!(damage.file.ends_with(&name), "{damage}");
+    let synod_core::repair::Condition::Damaged(salvage) = &found.condition else { panic!("there is damage") };
+    assert!(salvage.cause.contains(&name) && !salvage.is_complete, "{salvage:?}");
     let before = row(&found);
-    let behind: Vec<u64> = found.after_damage.iter().map(support::number).collect();
+    let behind: Vec<u64> = salvage.others.iter().map(support::number).collect();
     assert!(before < acknowledged && behind.last() == Some(&acknowledged), "{before} {behind:?}");
-    let lost = damage.to_sequence.expect("it goes on") - damage.from_sequence;
-    assert_eq!(
-        before + lost + behind.len() as u64,
-        acknowledged,
-        "each record is before, behind, or counted as lost"
-    );
+    assert!(behind.iter().copied().eq(behind[0]..=acknowledged) && behind[0] > before + 1, "{behind:?}");
     assert!(matches!(log.append(&support::Numbered(1)), Err(LogError::Damaged(_))));
     let records: Vec<support::Numbered> = (10..=acknowledged).map(support::Numbered).collect();
     drop(log.checkpoint(synod_core::Index(9), &records).expect("what the peers gave back"));

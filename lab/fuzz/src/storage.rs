@@ -74,7 +74,7 @@ pub fn snapshot(bytes: &[u8]) {
 }
 
 fn open(disk: &MemoryDisk) {
-    for on_damage in [OnDamage::Refuse, OnDamage::Report] {
+    for on_damage in [OnDamage::Refuse, OnDamage::Salvage] {
         let disk = disk.duplicate();
         let options = LogOptions { on_damage, ..OPTIONS };
         let (mut log, found) = match Log::open(Arc::new(disk.clone()), IDENTITY, options) {
@@ -90,7 +90,7 @@ fn open(disk: &MemoryDisk) {
             let read = snapshot.to_ref().read(0, 1 << 20).expect("it was verified");
             assert_eq!(read.len() as u64, snapshot.bytes().min(1 << 20));
         }
-        if found.damage.is_none() && log.append_bytes(b"one more").is_ok() && log.sync().is_ok() {
+        if log.append_bytes(b"one more").is_ok() && log.sync().is_ok() {
             drop(log);
             let (_, again) = Log::open(Arc::new(disk), IDENTITY, options).expect("it was open a moment ago");
             let (last, before) = again.records.split_last().expect("one more record");

@@ -101,7 +101,7 @@ fn log_of_n1(end: End) -> SimDisk {
         loop {
             world.run_for(Duration::from_micros(50));
             let disk = world.disk(NodeId(1));
-            if disk.files().iter().any(|(name, _)| disk.unsynced(name) > 0) {
+            if disk.files().iter().any(|(name, _)| name.starts_with("log-") && disk.unsynced(name) > 0) {
                 return disk.copy(1);
             }
         }
@@ -187,42 +187,39 @@ fn bits_of_the_log(step: usize) -> Vec<(String, usize)> {
     bits.take((64 << 10) * 8).step_by(step).collect()
 }
 
-/// Flips bits of one replica's log, each in a new cluster under load: the replica recovers fully, or stops with
-/// a specific error; nothing acknowledged is lost, and the others keep deciding.
+/// Flips bits of one replica's log, each in a new cluster under load: the replica comes back, with a repair or
+/// without; nothing acknowledged is lost, and the others keep deciding.
 fn flip_in_clusters(bits: &[(String, usize)]) -> (usize, usize) {
-    let (mut stopped, mut back) = (0, 0);
+    let (mut repaired, mut back) = (0, 0);
     for (name, bit) in bits {
         let mut world = cluster_with_a_log();
         world.rot(NodeId(1), name, *bit);
         world.run_for(Duration::from_secs(4));
-        match world.stopped(NodeId(1)) {
-            Some(error) => {
-                assert!(error.contains(name), "the error names the file: {error}");
-                stopped += 1;
-            }
-            None => back += 1,
-        }
+        assert_eq!(
+            (world.stopped(NodeId(1)), world.repair_status(NodeId(1))),
+            (None, None),
+            "bit {bit} of {name}"
+        );
         let outcome = world.judge();
         assert_eq!(outcome.violation, None, "bit {bit} of {name}");
+        *(if outcome.counts.repaired > 0 { &mut repaired } else { &mut back }) += 1;
     }
-    (stopped, back)
+    (repaired, back)
 }
 
 /// A sample of flipped bits in running clusters.
 #[test]
 fn a_flipped_bit_costs_a_cluster_nothing() {
-    let (stopped, back) = flip_in_clusters(&bits_of_the_log(16_001));
-    assert!(stopped > 0 && back > 0, "{stopped} stopped, {back} came back");
+    let (repaired, back) = flip_in_clusters(&bits_of_the_log(16_001));
+    assert!(repaired > 0 && back > 0, "{repaired} repaired, {back} came back");
 }
 
 /// Five hundred and twenty flipped bits in running clusters.
 #[test]
 #[ignore = "takes a minute: cargo test --release -p synod-simulate --test raft -- --ignored many_flipped_bits"]
 fn many_flipped_bits_cost_a_cluster_nothing() {
-    let (stopped, back) = flip_in_clusters(&bits_of_the_log(1009));
-    println!(
-        "{stopped} replicas stopped with a named error, {back} came back whole; nothing acknowledged was lost"
-    );
+    let (repaired, back) = flip_in_clusters(&bits_of_the_log(1009));
+    println!("{repaired} replicas were repaired, {back} came back whole; nothing acknowledged was lost");
 }
 
 /// Every bit. A cluster's behaviour depends on what its replica reads after the flip: so each of the 524,288 is
@@ -249,21 +246,24 @@ fn every_bit_costs_a_cluster_nothing() {
         tried.extend([places.first(), places.last()].into_iter().flatten().map(|place| (*place).clone()));
     }
     tried.dedup();
-    let (stopped, back) = flip_in_clusters(&tried);
+    let (repaired, back) = flip_in_clusters(&tried);
     println!(
-        "{} bits read in {} ways; of those tried, {stopped} stopped and {back} came back",
+        "{} bits read in {} ways; of those tried, {repaired} repaired and {back} came back",
         bits.len(),
         alike.len()
     );
-    assert!(bits.len() == (64 << 10) * 8 && stopped > 0 && back > 0);
+    assert!(bits.len() == (64 << 10) * 8 && repaired > 0 && back > 0);
 }
 
 /// The power fails within the last write, at every byte of it: every earlier acknowledged record is recovered.
 #[test]
 fn a_write_torn_at_every_byte_loses_nothing_acknowledged() {
     let disk = log_of_n1(End::Written);
-    let (name, _) =
-        disk.files().into_iter().rfind(|(name, _)| disk.unsynced(name) > 0).expect("something is unsynced");
+    let (name, _) = disk
+        .files()
+        .into_iter()
+        .rfind(|(name, _)| name.starts_with("log-") && disk.unsynced(name) > 0)
+        .expect("something is unsynced");
     let total = disk.unsynced(&name);
     let before = disk.copy(2);
     before.tear(&name, 0);

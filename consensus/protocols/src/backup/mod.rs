@@ -23,6 +23,7 @@
 //! | `compaction` | snapshots, and the entries kept in memory | |
 //! | `recovery` | restart from records and a snapshot | Oki-Liskov 4.3 |
 //! | `inspect` | read access for oracles | |
+//! | `repair` | its part in the repair of damaged files | |
 //! | `mutants` | the rules that tests leave out one at a time | |
 //!
 //! Why it is safe, in five rules that the mutants leave out one at a time:
@@ -69,6 +70,7 @@ mod options;
 mod primary;
 mod reads;
 mod recovery;
+mod repair;
 mod succession;
 mod wire;
 
@@ -150,6 +152,8 @@ impl Protocol for PrimaryBackup {
     opens!(Message);
     steps!(Message);
     checkpoints_ahead!();
+
+    const REPAIR: Option<synod_core::repair::Repairable<Self>> = Some(repair::REPAIR);
 
     fn deadline(&self) -> Option<Time> {
         let proposal = self.proposal.as_ref().map(Proposal::deadline);

@@ -95,6 +95,13 @@ pub(crate) trait LeaderBased: Compacting {
         self.leadership().is_some()
     }
 
+    /// As leader, the last incarnation in which a peer has forwarded a proposal.
+    fn life_of(&self, peer: NodeId) -> u64 {
+        self.leadership()
+            .and_then(|leadership| leadership.peers.get(&peer))
+            .map_or(0, |peer| peer.forwarded.0)
+    }
+
     /// The sending peer, if this replica leads in the message's term.
     fn heard_in(&mut self, from: NodeId, term: Self::Term) -> Option<&mut Self::Peer> {
         let (now, leads) = (self.now(), self.leads_in(term));

@@ -21,7 +21,6 @@ mod reads;
 mod slots;
 mod snapshots;
 mod transfer;
-mod value;
 
 pub use ballot::Ballot;
 pub(crate) use clients::{Requests, request_messages};
@@ -38,5 +37,5 @@ pub(crate) use progress::{Flow, Progress};
 pub(crate) use proposals::Proposals;
 pub(crate) use slots::{Slot, Slots};
 pub(crate) use snapshots::{SnapshotEnd, Snapshots};
+pub use synod_core::Value;
 pub(crate) use transfer::{TransfersLeadership, begin_transfer};
-pub use value::Value;

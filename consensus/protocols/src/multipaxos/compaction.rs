@@ -79,11 +79,15 @@ impl MultiPaxos {
 
     /// Appends the smallest set of records that rebuilds this replica above its saved snapshot.
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
-        let base = self.slots.base();
-        self.snapshots.check_base(base);
+        self.snapshots.check_base(self.slots.base());
         // While the snapshot's end is not known to be decided, the base serves: more records, the same replica.
-        let own = || Covered { at: base, members: self.slots.configurations().at(base).clone() };
-        self.write_above(self.snapshots.saved().cloned().unwrap_or_else(own), records);
+        self.write_above(self.snapshots.saved().cloned().unwrap_or_else(|| self.log_base()), records);
+    }
+
+    /// The position before the first slot in memory.
+    pub(super) fn log_base(&self) -> Covered {
+        let at = self.slots.base();
+        Covered { at, members: self.slots.configurations().at(at).clone() }
     }
 
     /// Appends the records that rebuild this replica above that slot.

@@ -23,6 +23,7 @@
 //! | `leader`, `crate::flow` | linearizable reads, proposals, transfer of leadership | PMMC 4.5; Made Live 5.2 |
 //! | `seal` | the outcome of proposals for an earlier leader | |
 //! | `compaction`, `recovery` | snapshots; restart | PMMC 4.2 to 4.4; Made Live 5.4 |
+//! | `repair` | its part in the repair of damaged files | |
 //! | `mutants` | the rules that tests leave out one at a time | |
 //!
 //! Choices that the papers leave open:
@@ -57,6 +58,7 @@ mod mutants;
 mod options;
 mod progress;
 mod recovery;
+mod repair;
 mod scout;
 mod seal;
 mod slots;
@@ -144,6 +146,8 @@ impl Protocol for MultiPaxos {
     opens!(Message);
     steps!(Message);
     checkpoints_ahead!();
+
+    const REPAIR: Option<synod_core::repair::Repairable<Self>> = Some(repair::REPAIR);
 
     fn deadline(&self) -> Option<Time> {
         self.next_timeout()

@@ -78,11 +78,15 @@ impl Raft {
 
     /// Appends the smallest set of records that rebuilds this replica above its saved snapshot.
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
-        let base = self.log.base();
-        self.snapshots.check_base(base.index);
+        self.snapshots.check_base(self.log.base().index);
         // While the log does not reach the snapshot's end, its own base serves: more records, the same replica.
-        let own = || Covered { last: base, members: self.log.configurations().at(base.index).clone() };
-        self.write_above(self.snapshots.saved().cloned().unwrap_or_else(own), records);
+        self.write_above(self.snapshots.saved().cloned().unwrap_or_else(|| self.log_base()), records);
+    }
+
+    /// The position before the first entry in memory.
+    pub(super) fn log_base(&self) -> Covered {
+        let last = self.log.base();
+        Covered { last, members: self.log.configurations().at(last.index).clone() }
     }
 
     /// Appends the records that rebuild this replica above that position.

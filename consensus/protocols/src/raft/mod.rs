@@ -20,6 +20,7 @@
 //! | `compaction` | snapshots, and the entries kept in memory | 7 |
 //! | `recovery` | restart from records and a snapshot | 5.5 |
 //! | `inspect` | read access for oracles | |
+//! | `repair` | its part in the repair of damaged files | |
 //! | `mutants` | the rules that tests leave out one at a time | |
 //!
 //! Choices that the paper leaves open:
@@ -50,6 +51,7 @@ mod options;
 #[cfg(test)]
 mod proposals;
 mod recovery;
+mod repair;
 mod replication;
 mod wire;
 
@@ -126,6 +128,8 @@ impl Protocol for Raft {
     opens!(Message);
     steps!(Message);
     checkpoints_ahead!();
+
+    const REPAIR: Option<synod_core::repair::Repairable<Self>> = Some(repair::REPAIR);
 
     fn deadline(&self) -> Option<Time> {
         self.next_timeout()

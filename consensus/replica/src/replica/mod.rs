@@ -1,6 +1,7 @@
 //! One replica: a protocol and a machine, and the order in which effects leave.
 
 mod prefetch;
+mod repairing;
 mod snapshots;
 mod special;
 
@@ -14,6 +15,7 @@ use synod_core::{
 };
 
 use self::prefetch::Prefetch;
+use self::repairing::Repairing;
 use self::snapshots::Snapshots;
 use crate::compaction::CompactionPolicy;
 use crate::halt::Halt;
@@ -98,6 +100,8 @@ pub struct Replica<P: Protocol, M: Machine> {
     /// The log stands on a snapshot that the machine has not restored yet: until then the machine's state
     /// belongs to no log.
     is_behind: bool,
+    /// Set until damaged files are repaired.
+    repairing: Option<Box<Repairing<P>>>,
 }
 
 impl<P: Protocol, M: Machine> Replica<P, M> {
@@ -105,20 +109,27 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// take long; `clock` is read after that.
     ///
     /// # Errors
-    /// If the machine cannot read the snapshot.
+    /// If the machine cannot read the snapshot, and no peer can replace it.
     pub fn open(
         config: &Config<P::Options>,
         limits: Limits,
-        found: Recovered<P::Record>,
+        mut found: Recovered<P::Record>,
         mut machine: M,
         clock: impl FnOnce() -> Time,
     ) -> Result<Self, Halt> {
         let mut out = Output::default();
+        let repairing = repairing::restore::<P>(config, &mut found, &mut machine)?;
         let snapshot = found.snapshot.clone();
-        if let Some(snapshot) = &snapshot {
-            machine.restore(snapshot).map_err(|source| Halt::Restore { at: snapshot.at, source })?;
-        }
-        let protocol = P::open(config, found, clock(), &mut out);
+        let protocol = match &repairing {
+            None => P::open(config, found, clock(), &mut out),
+            Some(repairing) => {
+                out.note(format!(
+                    "{}; this member is repaired from its peers before it takes part",
+                    repairing.report
+                ));
+                Self::idle_protocol(config, clock())
+            }
+        };
         let applied = snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.at);
         let history = protocol.settled().map(|_| History::new(applied, machine.freeze()));
         Ok(Replica {
@@ -142,6 +153,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             // The seed differs between incarnations, and so do the IDs of transfers.
             snapshots: Snapshots::new(&limits, snapshot, config.seed),
             is_behind: false,
+            repairing,
         })
     }
 
@@ -187,6 +199,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             // Protocols tolerate loss, and send again what matters.
             Packet::Protocol(_) if self.is_saturated() => {}
             Packet::Protocol(message) => self.step(now, Input::Message { from, message }),
+            Packet::Repair(message) => self.on_repair_message(now, from, message),
             packet => self.on_snapshot_packet(now, from, packet),
         }
     }
@@ -228,6 +241,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let waits = !self.pending.is_empty() || !self.pending_as_leader.is_empty();
         if !self.backlog.is_empty() && !self.is_merge_waiting() && self.prefetch.is_none() || waits {
             return Some(Time::ZERO);
+        }
+        if let Some(repairing) = &self.repairing {
+            return [repairing.round_at, self.snapshots.deadline()].into_iter().flatten().min();
         }
         [self.protocol.deadline(), self.snapshots.deadline(), self.opener.deadline()]
             .into_iter()
@@ -276,11 +292,14 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// If a snapshot cannot be restored or a command is unknown; the replica is then unusable.
     pub fn flush<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
         self.propose_pending(now);
-        if self.opener.asks(now) {
+        if self.repairing.is_none() && self.opener.asks(now) {
             self.reads.ask(opening::FENCE);
         }
         if let Some(fence) = self.reads.next_fence() {
             self.step(now, Input::Read(fence));
+        }
+        if self.repairing.is_some() {
+            return self.flush_repair(now, world).map(|()| self.let_out(now, world));
         }
         self.protocol.flush(now, &mut self.out);
         self.let_out(now, world);
@@ -345,7 +364,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     fn step(&mut self, now: Time, input: Input<P::Message>) {
-        self.protocol.step(now, input, &mut self.out);
+        match self.repairing {
+            None => self.protocol.step(now, input, &mut self.out),
+            Some(_) => self.step_in_repair(now, input),
+        }
     }
 
     fn propose_pending(&mut self, now: Time) {
@@ -438,7 +460,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         world.io().dispatch();
         self.retain_for_peers(now);
         for peer in undeliverable {
-            self.protocol.step(now, Input::TransferFailed(peer), &mut self.out);
+            self.step(now, Input::TransferFailed(peer));
         }
         if let Some(prefetch) = &mut self.prefetch {
             prefetch.count(&self.out.deliveries);

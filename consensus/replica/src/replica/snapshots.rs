@@ -89,6 +89,13 @@ impl<P: Protocol> Snapshots<P> {
         true
     }
 
+    /// A peer's snapshot becomes the newest one.
+    pub(super) fn stand_on(&mut self, snapshot: SnapshotRef) {
+        self.growth.restart(snapshot.at);
+        self.growth.measured(snapshot.bytes);
+        self.newest = Some(snapshot);
+    }
+
     /// When the next retry is due.
     pub(super) fn deadline(&self) -> Option<Time> {
         [self.transfers.deadline(), self.write_again_at].into_iter().flatten().min()
@@ -118,7 +125,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             Packet::Held { transfer, upto } => self.snapshots.transfers.on_held(now, from, transfer, upto),
             Packet::Arrived { transfer } => self.snapshots.transfers.on_arrived(now, from, transfer),
             Packet::Rejected { transfer } => self.snapshots.transfers.on_rejected(now, from, transfer),
-            Packet::Protocol(_) => {}
+            Packet::Protocol(_) | Packet::Repair(_) => {}
         }
     }
 
@@ -201,6 +208,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// The disk has taken everything before `upto` of a peer's snapshot.
     pub fn staged(&mut self, from: NodeId, transfer: TransferId, upto: u64) {
+        self.on_repair_piece(from);
         self.snapshots.unstaged = self.snapshots.unstaged.saturating_sub(1);
         self.snapshots.packets.push((from, Packet::Held { transfer, upto }));
     }
@@ -233,10 +241,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             _ => None,
         });
         if let Some(snapshot) = restored.flatten() {
-            self.snapshots.growth.restart(snapshot.at);
-            self.snapshots.growth.measured(snapshot.bytes);
             self.claim_place(snapshot.at);
-            self.snapshots.newest = Some(snapshot);
+            self.snapshots.stand_on(snapshot);
             self.snapshots.checkpoint_due = true;
         }
         let upto = self.out.written();
@@ -265,6 +271,11 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             (None, _) if !self.out.records.is_empty() => world.io().persist(&mut self.out.records, upto),
             (None, _) => {}
         }
+    }
+
+    /// Takes a snapshot as soon as the state is newer than the last one.
+    pub fn want_snapshot(&mut self) {
+        self.snapshots.is_wanted = true;
     }
 
     /// Starts a snapshot if one is due or wanted, and none is being written.

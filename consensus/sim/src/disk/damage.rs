@@ -17,6 +17,24 @@ pub enum Damage {
     Wiped,
 }
 
+impl super::SimDisk {
+    /// Shortens a file, durably.
+    pub fn truncate(&self, name: &str, length: usize) {
+        let State { files, names, .. } = &mut *self.state();
+        if let Some(file) = names.get(name).and_then(|inode| files.get_mut(inode)) {
+            file.durable.set_len(length);
+            file.now.set_len(length);
+        }
+    }
+
+    /// Deletes a file, durably.
+    pub fn delete(&self, name: &str) {
+        let mut state = self.state();
+        state.names.remove(name);
+        state.names_durable.remove(name);
+    }
+}
+
 impl State {
     pub(super) fn harm(&mut self, damage: Damage) -> Option<String> {
         if damage == Damage::Wiped {

@@ -145,6 +145,7 @@ pub struct Gate {
 fn kind_of(name: &str) -> &'static str {
     match name {
         "" => "folder",
+        "outline" => "outline",
         name if name.ends_with(".tmp") || name.ends_with(".part") || name.ends_with(".new") => "temporary",
         name if name.contains("snap") => "snapshot",
         name if name.contains("lock") => "lock",

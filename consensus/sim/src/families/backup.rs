@@ -66,6 +66,12 @@ impl Family for Simulated<PrimaryBackup> {
         }
     }
 
+    /// A cluster that has grown has fewer copies until its new members have caught up.
+    fn copies_on_majority(protocol: &PrimaryBackup) -> bool {
+        let view = protocol.view();
+        (view.backups.len() + 1) * 2 > view.members.voters.len()
+    }
+
     fn options(rng: &mut Rng) -> Options {
         let election = Duration::from_millis([150, 150, 300, 300, 500, 1000, 2000][rng.below(7) as usize]);
         let heartbeat = election / [3, 5, 10, 10][rng.below(4) as usize];

@@ -87,7 +87,8 @@ impl<F: Family, S: Subject> World<F, S> {
         // The steps of a membership change are polled in any flush.
         let polls = self.plan.changes_members();
         let expects_nothing = nothing_else && !is_due && !polls && !running.member.awaits_disk();
-        let mut installed = false;
+        let (mut installed, was_repairing) = (false, running.replica().repair_status().is_some());
+        let has_checkpoint = notices.iter().any(|notice| matches!(notice, DiskEvent::Checkpointed(..)));
         for notice in notices {
             match &notice {
                 DiskEvent::Durable(Lsn(number)) | DiskEvent::Checkpointed(_, Lsn(number)) => {
@@ -110,6 +111,9 @@ impl<F: Family, S: Subject> World<F, S> {
         if running.mark_due && running.storage.is_idle() {
             running.mark_due = false;
             self.events.push(now + MARK_AFTER, Event::Mark { node: id, life });
+        }
+        if has_checkpoint {
+            self.judge_repair(id, was_repairing);
         }
         if installed {
             self.cue(Cue::Snapshot, id);

@@ -98,7 +98,9 @@ impl<F: Family, S: Subject> World<F, S> {
     /// The log with which a running replica could campaign and vote.
     fn foreseen(&self, id: NodeId) -> Option<Standing> {
         let running = self.nodes[id.0 as usize - 1].running.as_ref()?;
-        let protocol = running.replica().protocol();
+        // A replica in repair neither campaigns nor votes.
+        let protocol =
+            Some(running.replica()).filter(|replica| replica.repair_status().is_none())?.protocol();
         let mut log = Vec::new();
         F::log(protocol, &mut log);
         let members = running.replica().status().members;

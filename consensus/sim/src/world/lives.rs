@@ -79,8 +79,20 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         node.life += 1;
-        let found = match Storage::<F::Protocol, FrozenOf<S>>::open(&node.disk, id, SEGMENT_BYTES, node.noted)
-        {
+        // A wiped disk has lost the member's identity, too.
+        let has_identity = node.has_run && (node.is_decayed || !node.disk.files().is_empty());
+        let on_damage = synod_wal::OnDamage::among::<F::Protocol>(if has_identity {
+            node.known.addresses.len()
+        } else {
+            0
+        });
+        let found = match Storage::<F::Protocol, FrozenOf<S>>::open(
+            &node.disk,
+            id,
+            SEGMENT_BYTES,
+            node.noted,
+            on_damage,
+        ) {
             Ok(found) => found,
             Err(synod_wal::LogError::NoSpace { .. }) => {
                 let again = now + self.plan.election / 4;
@@ -105,7 +117,8 @@ impl<F: Family, S: Subject> World<F, S> {
             return self.broken(("durability", what));
         }
         let (kept, found_kept) = (node.kept, found.storage.kept());
-        if kept.snapshot == found_kept.snapshot && found_kept.records < kept.records {
+        let is_damaged = matches!(found.recovered.condition, synod_core::repair::Condition::Damaged(_));
+        if !is_damaged && kept.snapshot == found_kept.snapshot && found_kept.records < kept.records {
             let (fewer, confirmed) = (found_kept.records, kept.records);
             // A sector may contain several small batches, including the last ones; a bit is in one.
             let undecidable = match node.sectors_lost {
@@ -149,7 +162,9 @@ impl<F: Family, S: Subject> World<F, S> {
             };
         let replica = member.replica();
         let forgot = node.promised.iter().find_map(|promised| F::forgot(promised, replica.protocol()));
-        if let Some(what) = forgot.filter(|_| !node.harmed) {
+        let is_repairing = replica.repair_status().is_some();
+        node.is_decayed &= is_repairing;
+        if let Some(what) = forgot.filter(|_| !node.harmed && !is_repairing) {
             return self.broken(("durability", format!("{id:?} has forgotten a promise: {what}")));
         }
         let (role, term) = F::standing(replica.protocol());

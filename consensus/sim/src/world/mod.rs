@@ -10,6 +10,7 @@
 mod applicants;
 mod callers;
 mod connections;
+mod decay;
 mod disks;
 mod effects;
 mod events;
@@ -53,6 +54,7 @@ use crate::oracle::{Leaders, Ledger, Violation};
 use crate::subject::Subject;
 use crate::swarm::Plan;
 use crate::trace::{Lasts, Links, Recorder, What};
+pub use decay::StoredBatch;
 use events::Events;
 pub use manual::ReadLevel;
 use node::{Clock, End, Health, Joined, Member, Node};
@@ -125,6 +127,8 @@ pub struct Counts {
     pub torn: u64,
     /// Replicas that stopped for corruption, with a specific error.
     pub stopped: u64,
+    /// Replicas whose damaged files were repaired.
+    pub repaired: u64,
     /// Snapshots installed from peers.
     pub installed: u64,
     /// Snapshots saved.
@@ -330,6 +334,7 @@ impl<F: Family, S: Subject> World<F, S> {
             has_run: false,
             kept: DurableLog::default(),
             harmed: false,
+            is_decayed: false,
             sectors_lost: 0,
             failing: false,
             joined,

@@ -180,6 +180,7 @@ impl<F: Family, S: Subject> World<F, S> {
                     self.asked(leader, kind);
                 }
             }
+            Fault::Decay { draw, down } => self.decay(draw, down),
             Fault::Grow { voters, draw } => self.grow(voters, draw),
             Fault::NewCommand { draw } => self.send_new_command(draw),
             Fault::Kill { target, .. }

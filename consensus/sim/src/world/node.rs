@@ -32,6 +32,8 @@ pub(crate) struct Node<F: Family, S: Subject> {
     pub(crate) has_run: bool,
     /// Whether its disk was corrupted: it may stop because of that, and never come back.
     pub(crate) harmed: bool,
+    /// Whether it has damage that must be repaired.
+    pub(crate) is_decayed: bool,
     /// The number of lost sectors: one may have held a batch, and another the mark that proves it.
     pub(crate) sectors_lost: usize,
     /// Whether its disk was made to fail: it may stop because of that.

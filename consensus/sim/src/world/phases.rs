@@ -82,6 +82,7 @@ impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn conclude(mut self) -> Outcome<S> {
         let core = self.violation.is_none().then(|| self.choose_core()).flatten();
         let recovery = core.as_ref().map_or(Recovery::NotTried, |core| self.liveness(core));
+        self.judge_scrubs();
         let mut judged = None;
         // Without final decisions no read is wrong: the comparison of the idle replicas has covered the rest.
         let judges = F::finality(&self.plan.options) != Finality::Probable;
@@ -222,8 +223,8 @@ impl<F: Family, S: Subject> World<F, S> {
             self.nodes.iter().filter(|node| self.is_sound(node)).map(|node| node.id).collect();
         let liars = self.plan.liars.clone();
         healthy.retain(|id| !liars.contains(id));
-        if self.plan.changes_members() {
-            // The quorum depends on changes in progress: heal all replicas.
+        if self.plan.changes_members() || self.nodes.iter().any(|node| node.is_decayed) {
+            // The quorum depends on changes in progress, and a repair may need any replica: heal all replicas.
             return Some(healthy);
         }
         let nodes = self.plan.nodes as usize;

@@ -61,6 +61,8 @@ impl Kinds {
             Envelope::Packet(Packet::Held { .. }) => kind.write_str("Held"),
             Envelope::Packet(Packet::Arrived { .. }) => kind.write_str("Arrived"),
             Envelope::Packet(Packet::Rejected { .. }) => kind.write_str("Rejected"),
+            Envelope::Packet(Packet::Repair(message)) => write!(kind, "{message:?}"),
+            Envelope::Service(_) => kind.write_str("Service"),
             Envelope::Request(..) => kind.write_str("Request"),
             Envelope::Reply(..) => kind.write_str("Response"),
             Envelope::Beat(_) => kind.write_str("Beat"),

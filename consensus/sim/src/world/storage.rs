@@ -8,11 +8,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use synod_core::{Awaiting, Frozen, Index, Lsn, NodeId, Protocol, Recovered, SnapshotRef, Wire};
+use synod_core::{Awaiting, Frozen, Index, Lsn, NodeId, Protocol, Recovered, SnapshotRef};
 use synod_node::DiskEvent;
 use synod_replica::{Piece, TransferId};
-use synod_wal::{Identity, Incoming, Log, LogError, LogOptions, OnDamage};
+use synod_wal::{Identity, Incoming, Log, LogError, LogOptions, OnDamage, OutlinedLog, Scrubber};
 
 use crate::disk::SimDisk;
 use crate::machine::FrozenAudited;
@@ -53,7 +52,7 @@ pub(crate) enum Started {
 
 /// The log and snapshots of one running replica.
 pub(crate) struct Storage<P: Protocol, Z> {
-    log: Log,
+    log: OutlinedLog<P::Record>,
     pub(crate) log_jobs: VecDeque<LogJob<P>>,
     pub(crate) snapshot_jobs: VecDeque<SnapshotJob<Z>>,
     /// The last record of the batch that is being synced.
@@ -103,22 +102,25 @@ impl<P: Protocol, Z: synod_core::Frozen> Storage<P, Z> {
         node: NodeId,
         segment_bytes: u64,
         noted: Noted,
+        on_damage: OnDamage,
     ) -> Result<DiskContents<P, Z>, LogError> {
         let identity = Identity { cluster: CLUSTER, node };
         let options = LogOptions {
             segment_bytes_first: segment_bytes,
             segment_bytes_max: segment_bytes * 4,
-            on_damage: OnDamage::Refuse,
+            on_damage,
             synced_before: noted.sequence,
         };
         let (log, recovery) = Log::open(Arc::new(disk.clone()), identity, options)?;
-        let decode = |bytes: Bytes| P::Record::decode_all(bytes);
-        let records: Result<Vec<P::Record>, _> = recovery.records.into_iter().map(decode).collect();
-        let records = records.expect("the log's checksums hold, so what it gives back is what it was given");
-        let snapshot = recovery.snapshot.map(|snapshot| snapshot.to_ref());
+        let (fresh, torn) = (recovery.fresh, recovery.torn.is_some());
+        let recovered = recovery
+            .decode(noted.at)
+            .expect("the log's checksums hold, so what it gives back is what it was given");
+        let log = OutlinedLog::new::<P>(log, &recovered.records);
+        let is_whole = !matches!(recovered.condition, synod_core::repair::Condition::Damaged(_));
         let kept = DurableLog {
-            snapshot: snapshot.as_ref().map_or(Index::ZERO, |snapshot: &SnapshotRef| snapshot.at),
-            records: records.len(),
+            snapshot: recovered.snapshot.as_ref().map_or(Index::ZERO, |snapshot: &SnapshotRef| snapshot.at),
+            records: if is_whole { recovered.records.len() } else { 0 },
             ..DurableLog::default()
         };
         let storage = Storage {
@@ -137,8 +139,7 @@ impl<P: Protocol, Z: synod_core::Frozen> Storage<P, Z> {
             snapshot_busy: false,
             receiving: None,
         };
-        let recovered = Recovered { records, snapshot, applied: recovery.applied.max(noted.at) };
-        Ok(DiskContents { storage, recovered, fresh: recovery.fresh, torn: recovery.torn.is_some() })
+        Ok(DiskContents { storage, recovered, fresh, torn })
     }
 
     /// Starts the next log jobs, if the worker is free.
@@ -242,6 +243,10 @@ impl<P: Protocol, Z: synod_core::Frozen> Storage<P, Z> {
     /// The applied position that survives a crash of the process.
     pub(crate) fn noted(&self) -> Noted {
         self.noted
+    }
+
+    pub(crate) fn scrubber(&self) -> Scrubber {
+        self.log.scrubber()
     }
 
     /// The durable part of the log.

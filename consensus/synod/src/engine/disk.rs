@@ -19,7 +19,7 @@ use synod_core::{Frozen, Index, Lsn, NodeId, Wire};
 use synod_net::{Histogram, priority};
 use synod_node::DiskEvent;
 use synod_replica::{Piece, TransferId};
-use synod_wal::{Incoming, Log, LogError, Snapshots, Superseded};
+use synod_wal::{Incoming, LogError, OutlinedLog, Snapshots, Superseded};
 
 use super::applied::AppliedFile;
 use super::inbox::{Event, Inbox};
@@ -88,7 +88,7 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
     pub(crate) fn start<W: Send + 'static>(
         name: &str,
         dirs: Vec<PathBuf>,
-        log: Log,
+        log: OutlinedLog<R>,
         applied: AppliedFile,
         inbox: Arc<Inbox<W>>,
         numbers: Arc<DiskNumbers>,
@@ -230,7 +230,7 @@ impl Default for DiskNumbers {
 
 /// The log's thread.
 struct LogKeeper<R, F, W> {
-    log: Log,
+    log: OutlinedLog<R>,
     applied: Arc<AppliedFile>,
     dirs: BTreeSet<PathBuf>,
     queue: Arc<Queue<LogJob<R>>>,
@@ -265,7 +265,7 @@ impl<R: Wire, F, W> LogKeeper<R, F, W> {
                 }
                 Woken::Closed => {
                     self.log.note_applied(self.applied.noted());
-                    if let Err(error) = self.log.mark() {
+                    if let Err(error) = self.log.close() {
                         tracing::error!(%error, "the log could not be closed cleanly");
                     }
                     self.applied.sync();

@@ -43,8 +43,14 @@ fn start(disk: &Arc<MemoryDisk>) -> (DiskThreads<u64, Text>, Arc<Inbox<()>>) {
     let inbox = Arc::new(Inbox::default());
     let folder = tempfile::tempdir().expect("a folder");
     let (applied, _) = AppliedFile::open(folder.path(), log.next_sequence()).expect("opened");
-    let threads =
-        DiskThreads::start("t", vec![folder.path().into()], log, applied, inbox.clone(), Arc::default());
+    let threads = DiskThreads::start(
+        "t",
+        vec![folder.path().into()],
+        log.into(),
+        applied,
+        inbox.clone(),
+        Arc::default(),
+    );
     (threads.expect("threads"), inbox)
 }
 

@@ -61,6 +61,8 @@ pub struct Signals {
 /// Metrics of the node.
 #[derive(Debug, Default)]
 pub struct Counters {
+    /// One if it has started with damaged files.
+    pub repairs: AtomicU64,
     /// The leaders that it has seen.
     pub leader_changes: AtomicU64,
     /// How often it has suspected its leader.
@@ -119,8 +121,8 @@ impl<W: Send + 'static> Engine<W> {
         let transport = Transport::start(parts.identity, parts.listeners, Arc::new(port));
         transport.repeat_beats(settings.heartbeat, settings.election_timeout * 2);
         let (inbox, numbers) = (self.0.inbox.clone(), self.0.disk.clone());
-        let disk =
-            DiskThreads::start(&parts.name, parts.directories, parts.log, parts.applied, inbox, numbers);
+        let log = synod_wal::OutlinedLog::new::<P>(parts.log, &found.records);
+        let disk = DiskThreads::start(&parts.name, parts.directories, log, parts.applied, inbox, numbers);
         let host = EngineHost {
             transport,
             disk: disk.map_err(Error::Thread)?,
@@ -216,6 +218,16 @@ impl<W: Send + 'static> Engine<W> {
     /// Causes an iteration of the event loop, and so a call of [`Service::after_turn`].
     pub fn wake(&self) {
         self.push(Event::Wake);
+    }
+
+    /// Sends a message to [`Service::received`] of a peer; it may be lost.
+    pub fn send(&self, to: NodeId, message: Bytes) {
+        self.push(Event::Send(to, message));
+    }
+
+    /// Replaces the log and the snapshot by new files, from memory: for damage that was found in them.
+    pub fn rewrite_files(&self) {
+        self.push(Event::RewriteFiles);
     }
 
     /// Stops the event loop after the requests queued so far.

@@ -29,7 +29,11 @@ pub(super) struct EngineHost<P: Protocol, S: Service> {
 
 impl<P: Protocol, S: Service> Host<P, S::Machine> for EngineHost<P, S> {
     fn post(&mut self, to: NodeId, envelope: Envelope<P::Message>) {
-        let channel = if matches!(envelope, Envelope::Beat(_)) { Channel::Beats } else { Channel::Messages };
+        let channel = match envelope {
+            Envelope::Beat(_) => Channel::Beats,
+            Envelope::Service(_) => Channel::Bulk,
+            _ => Channel::Messages,
+        };
         self.transport.send(to, channel, |out| envelope.encode(out));
     }
 

@@ -39,6 +39,10 @@ pub(crate) enum Event<W> {
     Run(Box<dyn FnOnce() + Send>),
     /// The service wants an iteration.
     Wake,
+    /// A message for a peer's service.
+    Send(NodeId, Bytes),
+    /// The log or the snapshot is damaged.
+    RewriteFiles,
     /// Messages from a peer.
     Peer(NodeId, Vec<Bytes>),
     /// A report of a disk thread.

@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use synod_core::{Frozen, LeaseKeeper, Machine, Managed, Merging, ReadJob, Tuning};
-use synod_core::{Index, Protocol, Recovered, Time, Wire, WireError};
+use synod_core::{Index, Protocol, Recovered, Time, WireError};
 use synod_net::{Answering, FRAME_BYTES_MAX, Identity, PeerListener};
 pub use synod_node::{
     Application, Detection, Edit, Failure, Guard, KnownPeers, MemberChange, MemberReply, MemberRequest,
@@ -67,6 +67,9 @@ pub trait Service: Send + 'static {
     fn arriving(&mut self, _piece: &synod_replica::Piece) -> Option<Job> {
         None
     }
+
+    /// A message of a peer's service: see [`Engine::send`].
+    fn received(&mut self, _from: synod_core::NodeId, _message: bytes::Bytes) {}
 
     /// Called after each iteration of the event loop; returns when it must be called again at the latest.
     fn after_turn(&mut self, _now: Time) -> Option<Time> {
@@ -140,9 +143,5 @@ pub enum Error {
 /// # Errors
 /// If a record cannot be decoded.
 pub fn recovered<P: Protocol>(recovery: Recovery, noted: Index) -> Result<Recovered<P::Record>, Error> {
-    let decode =
-        |(number, bytes)| P::Record::decode_all(bytes).map_err(|error| Error::Record { number, error });
-    let records = recovery.records.into_iter().enumerate().map(decode).collect::<Result<_, _>>()?;
-    let snapshot = recovery.snapshot.map(|snapshot| snapshot.to_ref());
-    Ok(Recovered { records, snapshot, applied: recovery.applied.max(noted) })
+    recovery.decode(noted).map_err(|(number, error)| Error::Record { number, error })
 }

@@ -205,6 +205,7 @@ impl<P: Described, S: Service> Turn<P, S> {
                 Event::Peer(from, messages) => {
                     for message in messages {
                         match Envelope::decode_all(message) {
+                            Ok(Envelope::Service(message)) => node.host_mut().service.received(from, message),
                             Ok(envelope) => node.receive(now, from, envelope),
                             Err(error) => {
                                 tracing::warn!(peer = %from, %error, "ignoring a peer's message that cannot be decoded");
@@ -222,6 +223,10 @@ impl<P: Described, S: Service> Turn<P, S> {
                 Event::MoveLeader(to, answer) => node.move_leader(now, to, answer),
                 Event::HandOver(answer) => node.hand_over(now, answer),
                 Event::Run(work) => work(),
+                Event::Send(to, message) => {
+                    synod_node::Host::post(node.host_mut(), to, Envelope::Service(message))
+                }
+                Event::RewriteFiles => node.rewrite_files(),
                 Event::Wake => {}
                 Event::Stop => self.past.stop = true,
             }
@@ -234,6 +239,9 @@ impl<P: Described, S: Service> Turn<P, S> {
         let (shared, standing, is_open) = (&self.shared, self.node.standing(), self.node.is_open());
         let before = std::mem::replace(&mut *shared.standing.lock(), standing);
         shared.counters.failure_timeout_micros.store(self.node.failure_timeout().as_micros() as u64, Relaxed);
+        if standing.is_repairing && !before.is_repairing {
+            shared.counters.repairs.fetch_add(1, Relaxed);
+        }
         if before.coordinator != standing.coordinator {
             // A leader that was suspected by mistake is not a new one.
             let leader = standing.coordinator.map(|leader| (leader, standing.term));

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use synod_core::{Batch, Delivery, Index, Members, batch_bytes, wire_enum};
+use crate::{Batch, Delivery, Index, Members, batch_bytes, wire_enum};
 
 /// The rough size of a configuration.
 const MEMBERS_BYTES: usize = 256;
@@ -21,7 +21,8 @@ wire_enum!(Value { 0 Batch(batch), 1 Members(members) });
 
 impl Value {
     /// Its rough size.
-    pub(crate) fn bytes(&self) -> usize {
+    #[must_use]
+    pub fn bytes(&self) -> usize {
         match self {
             Value::Batch(batch) => batch_bytes(batch),
             Value::Members(_) => MEMBERS_BYTES,
@@ -29,7 +30,8 @@ impl Value {
     }
 
     /// Whether a correct replica could have proposed it.
-    pub(crate) fn is_sound(&self) -> bool {
+    #[must_use]
+    pub fn is_sound(&self) -> bool {
         match self {
             Value::Batch(_) => true,
             Value::Members(members) => members.is_sound() && !members.voters.is_empty(),
@@ -37,7 +39,8 @@ impl Value {
     }
 
     /// The delivery of this value, decided at `at`.
-    pub(crate) fn decided(&self, at: Index) -> Delivery {
+    #[must_use]
+    pub fn decided(&self, at: Index) -> Delivery {
         match self {
             Value::Batch(batch) => Delivery::Batch { at, batch: batch.clone() },
             Value::Members(members) => Delivery::Members { at, members: (**members).clone() },

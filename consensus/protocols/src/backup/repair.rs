@@ -1,0 +1,147 @@
+//! Primary-backup's part in the repair of a damaged replica. Its promises are its view, and its votes on the next one.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_core::outline::{self, Base, Fact, Layout, Outline};
+use synod_core::repair::{Holdings, Inference, PeerPromises, Repairable, Rules, Terms};
+use synod_core::{NodeId, Wire, wire_struct};
+
+use super::{
+    Accepted, Ballot, Entry, Message, Position, PrimaryBackup, Record, Replication, View, ViewNumber,
+};
+use crate::flow::LeaderBased as _;
+
+pub(super) const REPAIR: Repairable<PrimaryBackup> = Repairable {
+    rules: Rules { layout: Layout::Chain, terms, learn, infer },
+    fact,
+    records,
+    holdings,
+    install: |base| Message::InstallSnapshot { view: ViewNumber(0), last: position(&base) },
+    installed: |message| match message {
+        Message::InstallSnapshot { last, .. } => Some(base(last)),
+        _ => None,
+    },
+};
+
+#[derive(Default)]
+struct Promises {
+    /// `None` in view 0.
+    view: Option<Arc<View>>,
+    promised: Ballot,
+    accepted: Option<Accepted>,
+}
+
+wire_struct!(Promises { view, promised, accepted });
+
+impl Promises {
+    fn read(bytes: &Bytes) -> Promises {
+        Wire::decode_all(bytes.clone()).unwrap_or_default()
+    }
+
+    fn number(&self) -> u64 {
+        self.view.as_ref().map_or(0, |view| view.number.0)
+    }
+}
+
+fn base(last: Position) -> Base {
+    Base { at: last.index, epoch: last.view.0.into(), members: None }
+}
+
+fn position(base: &Base) -> Position {
+    Position { index: base.at, view: ViewNumber(base.epoch.number) }
+}
+
+fn fact(record: &Record, before: &Bytes) -> Fact {
+    let promises = match record.clone() {
+        Record::Life(life) => return Fact::Life(life),
+        Record::Base(last) => return Fact::Base(base(last)),
+        Record::Entry { at, entry } => {
+            return Fact::Entry(outline::Entry { at, epoch: entry.view.0.into(), value: entry.body });
+        }
+        Record::View(view) => Promises { view: Some(view), ..Promises::default() },
+        Record::Promised(promised) => Promises { promised, ..Promises::read(before) },
+        Record::Accepted { ballot, next } => {
+            Promises { promised: ballot, accepted: Some((ballot, next)), ..Promises::read(before) }
+        }
+    };
+    Fact::Promises(promises.to_bytes())
+}
+
+fn records(fact: Fact) -> Vec<Record> {
+    match fact {
+        Fact::Life(life) => vec![Record::Life(life)],
+        Fact::Promises(promises) => {
+            let Promises { view, promised, accepted } = Promises::read(&promises);
+            let accepted = accepted.map(|(ballot, next)| Record::Accepted { ballot, next });
+            view.map(Record::View).into_iter().chain(accepted).chain([Record::Promised(promised)]).collect()
+        }
+        Fact::Base(base) => vec![Record::Base(position(&base))],
+        Fact::Entry(outline::Entry { at, epoch, value }) => {
+            vec![Record::Entry { at, entry: Entry { view: ViewNumber(epoch.number), body: value } }]
+        }
+        Fact::Decided(_) => Vec::new(),
+    }
+}
+
+fn holdings(replica: &PrimaryBackup, peer: NodeId) -> Holdings<Record> {
+    let mut records = Vec::new();
+    replica.write_above(replica.log.base(), &mut records);
+    // A primary whose view is not durable could lead in it again after a crash, with other entries.
+    let is_durable = replica.disk.holds(replica.view_lsn);
+    let view = replica.view.number;
+    if replica.view.primary == Some(replica.id) && !is_durable {
+        records.retain(|record| !matches!(record, Record::Entry { entry, .. } if entry.view == view));
+    }
+    let snapshot = replica.snapshots.saved().copied().map(base);
+    Holdings { records, snapshot, is_leader: replica.leads() && is_durable, peer_life: replica.life_of(peer) }
+}
+
+fn terms(outline: &Outline) -> Terms {
+    Promises::read(&outline.promises).view.map_or_else(Terms::default, |view| Terms {
+        current: view.number.0.into(),
+        leader_min: view.number.0.into(),
+        has_loss: view.loss > ViewNumber(0),
+        members: Some(view.members.clone()),
+    })
+}
+
+fn learn(own: &Bytes, peer: &Bytes) -> Bytes {
+    let peer = Promises::read(peer);
+    match peer.number() > Promises::read(own).number() {
+        true => Promises { view: peer.view, ..Promises::default() }.to_bytes(),
+        false => own.clone(),
+    }
+}
+
+/// The newest view, with the highest promise and vote that any peer has given on the next. Every replica of that view
+/// that has entered it has all its decisions.
+fn infer(me: NodeId, own: &Bytes, peers: &PeerPromises) -> Result<Inference, &'static str> {
+    let mut own = Promises::read(&peers.iter().fold(own.clone(), |own, (_, peer)| learn(&own, peer)));
+    let mut sources = Vec::new();
+    for (id, peer) in peers.iter().map(|(id, promises)| (*id, Promises::read(promises))) {
+        if peer.number() == own.number() {
+            own.promised = own.promised.max(peer.promised);
+            own.accepted = own.accepted.into_iter().chain(peer.accepted).max_by_key(|(ballot, _)| *ballot);
+            sources.extend(own.view.as_ref().is_none_or(|view| view.contains(id)).then_some(id));
+        }
+    }
+    // It alone may have had decided writes, and only a takeover without it reports their loss.
+    if own
+        .view
+        .as_ref()
+        .is_some_and(|view| view.primary == Some(me) && view.replication == Replication::Async)
+    {
+        return Err("it was the asynchronous primary, and the others have not replaced it yet");
+    }
+    // It may have led in that view, or voted in it with members that it does not know.
+    if let Some((_, next)) = &own.accepted
+        && (next.primary == Some(me) || own.view.as_ref().is_some_and(|view| view.members != next.members))
+    {
+        return Err("the others have not completed a view change");
+    }
+    if sources.is_empty() {
+        return Err("no other member of the newest view knows its whole log");
+    }
+    Ok(Inference { promises: own.to_bytes(), sources })
+}

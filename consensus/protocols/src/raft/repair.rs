@@ -1,0 +1,93 @@
+//! Raft's part in the repair of a damaged replica. Its promises are its term and its vote.
+
+use bytes::Bytes;
+use synod_core::outline::{self, Base, Fact, Layout, Outline};
+use synod_core::repair::{Holdings, Inference, PeerPromises, Repairable, Rules, Terms};
+use synod_core::{NodeId, Wire};
+
+use super::{Covered, Entry, Message, Position, Raft, Record, Term};
+use crate::flow::{LeaderBased as _, SnapshotEnd as _};
+
+pub(super) const REPAIR: Repairable<Raft> = Repairable {
+    rules: Rules { layout: Layout::Chain, terms, learn, infer },
+    fact,
+    records,
+    holdings,
+    install: |base| {
+        let Covered { last, members } = covered(base);
+        Message::InstallSnapshot { term: Term(0), last, members }
+    },
+    installed: |message| match message {
+        Message::InstallSnapshot { last, members, .. } => Some(base(Covered { last, members })),
+        _ => None,
+    },
+};
+
+fn vote(promises: &Bytes) -> (Term, Option<NodeId>) {
+    Wire::decode_all(promises.clone()).unwrap_or_default()
+}
+
+fn base(Covered { last, members }: Covered) -> Base {
+    Base { at: last.index, epoch: last.term.0.into(), members: Some(members) }
+}
+
+fn covered(Base { at, epoch, members }: Base) -> Covered {
+    Covered { last: Position { index: at, term: Term(epoch.number) }, members: members.unwrap_or_default() }
+}
+
+fn fact(record: &Record, _: &Bytes) -> Fact {
+    match record.clone() {
+        Record::Life(life) => Fact::Life(life),
+        Record::Vote { term, voted_for } => Fact::Promises((term, voted_for).to_bytes()),
+        Record::SnapshotBase { last, members } => Fact::Base(base(Covered { last, members })),
+        Record::Entry { at, entry } => {
+            Fact::Entry(outline::Entry { at, epoch: entry.term.0.into(), value: entry.body })
+        }
+    }
+}
+
+fn records(fact: Fact) -> Vec<Record> {
+    vec![match fact {
+        Fact::Life(life) => Record::Life(life),
+        Fact::Promises(promises) => {
+            let (term, voted_for) = vote(&promises);
+            Record::Vote { term, voted_for }
+        }
+        Fact::Base(base) => {
+            let Covered { last, members } = covered(base);
+            Record::SnapshotBase { last, members }
+        }
+        Fact::Entry(outline::Entry { at, epoch, value }) => {
+            Record::Entry { at, entry: Entry { term: Term(epoch.number), body: value } }
+        }
+        Fact::Decided(_) => return Vec::new(),
+    }]
+}
+
+fn holdings(raft: &Raft, peer: NodeId) -> Holdings<Record> {
+    let mut records = Vec::new();
+    raft.write_above(raft.log_base(), &mut records);
+    let snapshot = raft.snapshots.saved().filter(|end| end.is_complete()).cloned().map(base);
+    Holdings { records, snapshot, is_leader: raft.leads(), peer_life: raft.life_of(peer) }
+}
+
+/// An acknowledgement counts only for a leader of whose term the log has an entry (5.4.2).
+fn terms(outline: &Outline) -> Terms {
+    let (term, _) = vote(&outline.promises);
+    Terms { current: term.0.into(), leader_min: outline.last().0, ..Terms::default() }
+}
+
+fn learn(own: &Bytes, peer: &Bytes) -> Bytes {
+    let (term, _) = vote(peer);
+    if term > vote(own).0 { (term, None::<NodeId>).to_bytes() } else { own.clone() }
+}
+
+/// A candidate's term is durable before it asks, so no lost vote is of a later term than all peers'. In that term, a
+/// vote for itself keeps this replica from giving a second one.
+fn infer(me: NodeId, own: &Bytes, peers: &PeerPromises) -> Result<Inference, &'static str> {
+    let term = peers.iter().map(|(_, promises)| vote(promises).0).fold(vote(own).0, Term::max);
+    Ok(Inference {
+        promises: (term, Some(me)).to_bytes(),
+        sources: peers.iter().map(|(id, _)| *id).collect(),
+    })
+}

@@ -1,0 +1,129 @@
+//! Infers an outline for a replica that does not know what it has lost.
+//!
+//! It may have voted for any peer, and acknowledged any entry. So it hears from every voter, and takes on the newest
+//! promises and the most advanced log among them. That covers what it has lost, if every quorum has a member that has
+//! lost nothing.
+//!
+//! Every voter answers twice. A peer may have used a lost vote after another peer's first answer, and then have lost
+//! its own records; the second answers show the effect.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use synod_core::outline::{Epoch, Layout, Outline};
+use synod_core::quorum::{Outcome, joint_vote};
+use synod_core::repair::Inference;
+use synod_core::{Index, Members, NodeId};
+
+use super::{Repair, names};
+use crate::mutants::Mutant;
+
+/// More incarnations than a replica can have had without a trace at its leader.
+const LIVES_SKIPPED: u64 = 1 << 16;
+
+impl Repair {
+    /// The outline, or what it waits for.
+    pub(super) fn infer(&self) -> Result<Outline, String> {
+        let witnesses = self.witnesses()?;
+        let outline_of = |id: &NodeId| &self.peers[id].inventory.outline;
+        let promises: Vec<_> = witnesses.iter().map(|id| (*id, outline_of(id).promises.clone())).collect();
+        let Inference { promises, sources } = (self.rules.infer)(self.me, &self.outline.promises, &promises)?;
+        let mut sources: Vec<&Outline> = sources.iter().map(outline_of).collect();
+        if Mutant::RepairTakesShortestLog.is_on() {
+            sources = sources.into_iter().min_by_key(|source| source.last()).into_iter().collect();
+        }
+        let mut outline = match self.rules.layout {
+            Layout::Chain => longest_chain(&self.outline, &sources),
+            Layout::Slots => highest_ballots(&self.outline, &sources),
+        };
+        let lives = self.peers.values().map(|peer| peer.inventory.peer_life);
+        (outline.life, outline.promises) =
+            (lives.fold(self.outline.life, u64::max) + LIVES_SKIPPED, promises);
+        if !(self.rules.terms)(&outline).has_loss {
+            outline.decided = outline.decided.max(self.applied);
+        }
+        if !outline.is_sound(self.rules.layout) {
+            let (applied, last) = (outline.decided.0, outline.last().1.0);
+            return Err(format!(
+                "it had applied entry {applied}, and the other members' logs end at entry {last}"
+            ));
+        }
+        Ok(outline)
+    }
+
+    /// The peers whose complete outlines cover every quorum.
+    fn witnesses(&self) -> Result<Vec<NodeId>, String> {
+        let configurations = self.configurations();
+        let voters = configurations.iter().flat_map(|members| members.voters.iter().chain(&members.outgoing));
+        let mut voters: BTreeSet<NodeId> = voters.copied().filter(|id| *id != self.me).collect();
+        let is_hasty = Mutant::RepairTrustsOnePeer.is_on();
+        voters.retain(|id| !is_hasty || self.peers.contains_key(id));
+        let all_answered =
+            voters.iter().filter_map(|id| self.peers.get(id)).map(|peer| peer.first_heard).max();
+        let is_recent = |id: &NodeId| self.peers.get(id).is_some_and(|peer| Some(peer.round) > all_answered);
+        if !voters.iter().all(is_recent) {
+            let silent = names(voters.into_iter().filter(|id| !is_recent(id)));
+            return Err(format!("it needs an answer from every voter; start or remove {silent}"));
+        }
+        let is_witness = |id: &NodeId| is_recent(id) && self.peers[id].inventory.is_complete;
+        // Half of the voters meet every quorum, unless this replica has removed one and forgotten even that.
+        let is_covered = |members: &&Members| {
+            joint_vote(members, |id| Some(is_witness(&id))) == Outcome::Won
+                || self.outline.life > 0 && joint_vote(members, |id| Some(!is_witness(&id))) == Outcome::Lost
+        };
+        let witnesses: Vec<NodeId> = self.peers.keys().copied().filter(is_witness).collect();
+        if witnesses.is_empty() || !is_hasty && !configurations.iter().all(is_covered) {
+            let damaged = names(voters.into_iter().filter(|id| !is_witness(id)).chain([self.me]));
+            let known = self.peers.values().map(|peer| &peer.inventory.outline).chain([&self.outline]);
+            let last = known.map(|outline| outline.last().1.0).max().unwrap_or(0);
+            return Err(format!(
+                "entries after {last} may have been committed by {damaged} alone, whose logs have lost their ends; {}",
+                super::LAST_RESORT
+            ));
+        }
+        Ok(witnesses)
+    }
+
+    /// The newest decided configuration that anybody knows, and all that were proposed after it.
+    pub(super) fn configurations(&self) -> Vec<&Members> {
+        let all = || self.peers.values().map(|peer| &peer.inventory.electorate).chain([&self.electorate]);
+        let newest = all().max_by_key(|electorate| electorate.decided).unwrap_or(&self.electorate);
+        let proposed =
+            all().flat_map(|electorate| &electorate.proposed).filter(|(at, _)| at.0 > newest.decided);
+        proposed.map(|(_, members)| &**members).chain([&*newest.in_force]).collect()
+    }
+}
+
+/// The most up-to-date log (Raft 5.4.1). It continues the own log if the two match, which may save a snapshot.
+fn longest_chain(own: &Outline, sources: &[&Outline]) -> Outline {
+    let best = sources.iter().copied().max_by_key(|source| source.last()).unwrap_or(own);
+    let joint = own.base.at.max(best.base.at);
+    if own.epoch_at(joint) != best.epoch_at(joint) {
+        return best.clone();
+    }
+    continued(own, joint, best.entries(), best.decided)
+}
+
+/// What phase 1 of Paxos would find: the decided values, and after them those of the highest ballots.
+fn highest_ballots(own: &Outline, sources: &[&Outline]) -> Outline {
+    let best = sources.iter().copied().max_by_key(|source| source.decided).unwrap_or(own);
+    let mut slots: BTreeMap<Index, Epoch> = BTreeMap::new();
+    // A decided value has at least the ballot that chose it, so any higher ballot has the same value.
+    for (at, epoch) in sources.iter().flat_map(|source| source.entries()) {
+        slots.entry(at).and_modify(|highest| *highest = epoch.max(*highest)).or_insert(epoch);
+    }
+    let (start, joint) = if own.decided >= best.base.at { (own, own.decided) } else { (best, best.base.at) };
+    continued(start, joint, slots.into_iter(), best.decided)
+}
+
+/// A log up to the decided index `joint`, followed by other entries.
+fn continued(
+    start: &Outline,
+    joint: Index,
+    entries: impl Iterator<Item = (Index, Epoch)>,
+    decided: Index,
+) -> Outline {
+    let mut outline = start.clone();
+    outline.remove(Layout::Chain, joint.next());
+    entries.filter(|(at, _)| *at > joint).for_each(|(at, epoch)| outline.set(Layout::Slots, at, epoch));
+    Outline { decided: decided.max(joint), ..outline }
+}

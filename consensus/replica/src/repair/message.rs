@@ -1,0 +1,113 @@
+//! The messages of a repair. None is a vote or an acknowledgement, so none waits for a disk.
+
+use std::sync::Arc;
+
+use synod_core::outline::{Entry, Layout, Outline, Span};
+use synod_core::repair::Rules;
+use synod_core::wire::bounded;
+use synod_core::{Index, Members, wire_enum, wire_struct};
+
+/// Bytes of entries in one response to a member that repairs its log; a larger entry travels alone.
+const COPIES_BYTES_MAX: usize = 1 << 20;
+
+/// A message between a damaged replica and a peer.
+#[derive(Clone, Debug)]
+pub enum RepairMessage {
+    /// Asks for an inventory.
+    Survey {
+        /// A number that no earlier survey of the sender had.
+        round: u64,
+    },
+    /// The response.
+    Inventory {
+        /// As in the survey.
+        round: u64,
+        /// What the sender holds.
+        inventory: Box<Inventory>,
+    },
+    /// Asks for these entries.
+    Fetch(Vec<Span>),
+    /// The first of them that the sender has.
+    Copies(Vec<Entry>),
+    /// Asks for a snapshot at this index or later.
+    FetchSnapshot(Index),
+}
+
+/// What a replica holds, or should hold.
+#[derive(Clone, Debug)]
+pub struct Inventory {
+    pub(crate) outline: Outline,
+    /// Whether the outline has all that the replica has promised and acknowledged.
+    pub(crate) is_complete: bool,
+    /// See [`Holdings`](synod_core::repair::Holdings).
+    pub(crate) is_leader: bool,
+    pub(crate) peer_life: u64,
+    /// The newest state that it can send.
+    pub(crate) state: Index,
+    pub(crate) electorate: Electorate,
+}
+
+/// The configurations that may still decide, as far as one replica knows. Their positions are indexes or views.
+#[derive(Clone, Debug)]
+pub(crate) struct Electorate {
+    /// The last position known to be decided, and the configuration there.
+    pub(crate) decided: u64,
+    pub(crate) in_force: Arc<Members>,
+    pub(crate) proposed: Vec<(Index, Arc<Members>)>,
+}
+
+wire_enum!(RepairMessage {
+    0 Survey { round },
+    1 Inventory { round, inventory },
+    2 Fetch(spans),
+    3 Copies(entries),
+    4 FetchSnapshot(at),
+});
+wire_struct!(Inventory { outline, is_complete, is_leader, peer_life in bounded, state, electorate });
+wire_struct!(Electorate { decided, in_force, proposed });
+
+impl Electorate {
+    pub(crate) fn of(rules: &Rules, outline: &Outline, founders: &Arc<Members>) -> Electorate {
+        let terms = (rules.terms)(outline);
+        if let Some(in_force) = terms.members {
+            return Electorate { decided: terms.current.number, in_force, proposed: Vec::new() };
+        }
+        let in_force = outline.base_at(outline.decided).and_then(|base| base.members);
+        let proposed = outline.configurations.iter().filter(|(at, _)| *at > outline.decided);
+        Electorate {
+            decided: outline.decided.0,
+            in_force: in_force.unwrap_or_else(|| founders.clone()),
+            proposed: proposed.cloned().collect(),
+        }
+    }
+}
+
+/// The response to a [`RepairMessage::Fetch`] from the entries of a replica with this outline.
+///
+/// In Paxos, a value of a higher ballot may replace an accepted one, and so may the decided value: if the lost value
+/// was chosen, both are equal to it.
+pub(crate) fn copies(
+    layout: Layout,
+    wanted: &[Span],
+    outline: &Outline,
+    held: impl Iterator<Item = Entry>,
+) -> Option<RepairMessage> {
+    let copy = |entry: Entry| {
+        let epoch = Span::find(wanted, entry.at)?;
+        let is_decided =
+            entry.at <= outline.decided && Span::find(&outline.spans, entry.at) == Some(entry.epoch);
+        let fits = entry.epoch == epoch
+            || layout == Layout::Slots && (entry.epoch > epoch || is_decided)
+            || crate::mutants::Mutant::RepairCopiesByIndex.is_on();
+        let epoch = if layout == Layout::Slots { epoch.max(entry.epoch) } else { epoch };
+        fits.then_some(Entry { epoch, ..entry })
+    };
+    let mut bytes = 0;
+    let has_room = |entry: &Entry| {
+        let is_first = bytes == 0;
+        bytes += entry.value.bytes();
+        is_first || bytes <= COPIES_BYTES_MAX
+    };
+    let entries: Vec<Entry> = held.filter_map(copy).take_while(has_room).collect();
+    (!entries.is_empty()).then_some(RepairMessage::Copies(entries))
+}

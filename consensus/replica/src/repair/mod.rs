@@ -1,0 +1,371 @@
+//! The repair of a replica's files from its peers, after Alagappan et al., *Protocol-Aware Recovery for Consensus-Based
+//! Storage* (FAST 2018). The protocol does not run meanwhile, so the replica neither votes nor acknowledges.
+//!
+//! 1. The [outline](synod_core::outline) says what the log must hold. If it is incomplete, `inference` finds one that
+//!    covers whatever was lost.
+//! 2. A missing entry is copied from any peer that has it, damaged or not; no leader is needed. Or a peer's snapshot
+//!    covers it. Or it is dropped, because a leader's log proves that it was never decided.
+//! 3. With nothing missing, the log is written again, and the protocol starts from it as after a crash.
+//!
+//! The damaged files stay as they are until step 3. An entry without a copy keeps the replica in step 2.
+
+mod inference;
+mod message;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+pub(crate) use message::{Electorate, copies};
+pub use message::{Inventory, RepairMessage};
+use synod_core::outline::{Base, Entry, Epoch, Fact, Layout, Outline, Span};
+use synod_core::repair::Rules;
+use synod_core::{Index, Members, NodeId, SnapshotRef, Value};
+
+use crate::mutants::Mutant;
+
+/// Stretches of missing entries in one request of a repair; later ones are asked for afterwards.
+const FETCHED_SPANS_MAX: usize = 4096;
+/// Rounds without a copy before a snapshot is requested instead, which costs far more.
+const ROUNDS_BEFORE_SNAPSHOT: u64 = 2;
+/// Rounds without a piece of a snapshot before another peer is asked for one.
+const ROUNDS_FOR_SNAPSHOT: u64 = 12;
+/// A peer that has missed so many rounds counts as silent.
+const ROUNDS_OF_SILENCE: u64 = 6;
+/// The stretches of missing entries that a message names.
+const SPANS_SHOWN: usize = 20;
+
+const LAST_RESORT: &str = "put the files back from a copy, restore a backup, or see `synod recover`";
+
+/// What is left of a replica's files.
+pub(crate) struct Remains {
+    pub(crate) outline: Outline,
+    pub(crate) is_complete: bool,
+    /// Every readable entry, whether the log still has it or not.
+    pub(crate) entries: Vec<Entry>,
+    /// The snapshot that the machine has restored.
+    pub(crate) snapshot: Option<SnapshotRef>,
+    /// The index of a snapshot that the machine has read, with success or not. It cannot go back before that.
+    pub(crate) state_min: Index,
+    /// Everything up to here was decided.
+    pub(crate) applied: Index,
+}
+
+/// A peer's last answer.
+struct Peer {
+    inventory: Inventory,
+    /// The round that it answers, and the one in which the peer's first answer came.
+    round: u64,
+    first_heard: u64,
+}
+
+/// A repair in progress.
+///
+/// Invariant: once `is_outlined`, each entry of the outline is either in `values` or in `missing`.
+pub(crate) struct Repair {
+    me: NodeId,
+    rules: Rules,
+    outline: Outline,
+    /// Whether the outline was complete on the disk, and whether it is complete now.
+    was_complete: bool,
+    is_outlined: bool,
+    electorate: Electorate,
+    applied: Index,
+    values: BTreeMap<(Index, Epoch), Value>,
+    missing: BTreeMap<Index, Epoch>,
+    /// An intact snapshot, and its end.
+    pub(crate) snapshot: Option<(SnapshotRef, Base)>,
+    state_min: Index,
+    /// A peer's snapshot, until an inventory shows the epoch that it is from.
+    arrived: Option<(NodeId, SnapshotRef, Base)>,
+    peers: BTreeMap<NodeId, Peer>,
+    /// Added to the numbers of rounds, so that answers to an earlier incarnation match none.
+    salt: u64,
+    round: u64,
+    /// The last round in which something useful arrived.
+    progress: u64,
+    /// The peer that is asked for a snapshot, and the last round in which that had an effect.
+    source: Option<(NodeId, u64)>,
+    /// The messages to send.
+    pub(crate) outbox: Vec<(NodeId, RepairMessage)>,
+}
+
+impl Repair {
+    pub(crate) fn new(
+        me: NodeId,
+        rules: Rules,
+        founders: &Arc<Members>,
+        salt: u64,
+        remains: Remains,
+    ) -> Repair {
+        let Remains { mut outline, is_complete, applied, .. } = remains;
+        // The stored outline may be older than the last checkpoint.
+        let snapshot = remains.snapshot.and_then(|snapshot| {
+            let base =
+                outline.base_at(snapshot.at).filter(|base| is_complete || base.at <= outline.decided)?;
+            outline.rebase(rules.layout, base.clone());
+            Some((snapshot, base))
+        });
+        if is_complete {
+            outline.apply(rules.layout, &Fact::Decided(applied));
+        }
+        let mut repair = Repair {
+            me,
+            rules,
+            electorate: Electorate::of(&rules, &outline, founders),
+            outline,
+            was_complete: is_complete,
+            is_outlined: is_complete,
+            applied,
+            values: remains.entries.into_iter().map(|entry| ((entry.at, entry.epoch), entry.value)).collect(),
+            missing: BTreeMap::new(),
+            snapshot,
+            state_min: remains.state_min,
+            arrived: None,
+            peers: BTreeMap::new(),
+            salt,
+            round: 0,
+            progress: 0,
+            source: None,
+            outbox: Vec::new(),
+        };
+        repair.find_missing();
+        repair
+    }
+
+    fn find_missing(&mut self) {
+        let entries = self.outline.entries().filter(|_| self.is_outlined);
+        self.missing = entries.filter(|id| !self.values.contains_key(id)).collect();
+        self.progress = self.round;
+    }
+
+    /// Whether the state that the log begins with is at hand.
+    fn has_state(&self) -> bool {
+        match &self.snapshot {
+            Some((_, base)) => *base == self.outline.base,
+            None => self.outline.base.at.max(self.state_min) == Index::ZERO,
+        }
+    }
+
+    /// Begins the next round: asks every peer that it knows of.
+    pub(crate) fn begin_round(&mut self, known: &[NodeId]) {
+        self.round += 1;
+        let members = self.configurations().into_iter().flat_map(Members::all);
+        let peers: BTreeSet<NodeId> =
+            members.chain(known.iter().copied()).filter(|id| *id != self.me).collect();
+        for peer in peers {
+            self.outbox.push((peer, RepairMessage::Survey { round: self.salt.wrapping_add(self.round) }));
+            self.fetch_from(peer);
+        }
+        if self.is_outlined && (!self.has_state() || self.rounds_stalled() > ROUNDS_BEFORE_SNAPSHOT) {
+            self.fetch_snapshot();
+        }
+    }
+
+    /// The rounds since something useful arrived.
+    pub(crate) fn rounds_stalled(&self) -> u64 {
+        self.round - self.progress
+    }
+
+    fn missing_spans(&self) -> Vec<Span> {
+        let mut spans = Vec::new();
+        self.missing.iter().for_each(|(at, epoch)| Span::push(&mut spans, *at, *epoch));
+        spans
+    }
+
+    fn fetch_from(&mut self, peer: NodeId) {
+        let mut spans = self.missing_spans();
+        spans.truncate(FETCHED_SPANS_MAX);
+        self.outbox.extend((!spans.is_empty()).then_some((peer, RepairMessage::Fetch(spans))));
+    }
+
+    fn answering(&self) -> impl Iterator<Item = (NodeId, &Inventory)> + Clone {
+        let recent = self.peers.iter().filter(|(_, peer)| self.round - peer.round <= ROUNDS_OF_SILENCE);
+        recent.map(|(id, peer)| (*id, &peer.inventory))
+    }
+
+    /// The index that a snapshot must reach to be of use.
+    fn state_needed(&self) -> Option<Index> {
+        match self.has_state() {
+            true => self.missing.keys().next().copied(),
+            false => Some(self.outline.base.at.max(self.state_min)),
+        }
+    }
+
+    /// Asks one peer at a time; the leader first, because it then keeps the entries after the snapshot.
+    fn fetch_snapshot(&mut self) {
+        let Some(needed) = self.state_needed() else { return };
+        let has_entry = |peer: &Inventory| {
+            self.has_state() && Span::find(&peer.outline.spans, needed) == self.missing.get(&needed).copied()
+        };
+        let able = || self.answering().filter(|(_, peer)| peer.state >= needed && !has_entry(peer));
+        let kept = self.source.filter(|(_, heard)| self.round - heard < ROUNDS_FOR_SNAPSHOT);
+        let same = kept.and_then(|(source, _)| able().find(|(id, _)| *id == source));
+        let other = || match self.source {
+            Some((failed, _)) => able().find(|(id, _)| *id > failed).or(able().next()),
+            None => able().max_by_key(|(_, peer)| (peer.is_leader, peer.state)),
+        };
+        let Some((id, peer)) = same.or_else(other) else { return };
+        // One snapshot covers all that this peer no longer has in its log.
+        let dropped = self.missing.range(..=peer.state.min(peer.outline.base.at)).next_back();
+        let request = RepairMessage::FetchSnapshot(dropped.map_or(needed, |(at, _)| needed.max(*at)));
+        self.source = kept.filter(|_| same.is_some()).or(Some((id, self.round)));
+        self.outbox.push((id, request));
+    }
+
+    /// A piece of a snapshot was written.
+    pub(crate) fn on_piece(&mut self, from: NodeId) {
+        (self.source, self.progress) = (Some((from, self.round)), self.round);
+    }
+
+    pub(crate) fn on_snapshot(&mut self, from: NodeId, snapshot: SnapshotRef, base: Base) {
+        let is_sound = base.members.as_ref().is_none_or(|members| Value::Members(members.clone()).is_sound());
+        if is_sound && snapshot.at == base.at {
+            self.arrived = Some((from, snapshot, base));
+            self.take_snapshot();
+        }
+    }
+
+    fn take_snapshot(&mut self) {
+        let terms = (self.rules.terms)(&self.outline);
+        let arrived = self.arrived.take_if(|(.., base)| self.is_outlined && base.epoch <= terms.current);
+        let Some((from, snapshot, base)) = arrived else { return };
+        // After a failover that lost decisions, a peer's state may be of the history that was lost.
+        let is_current = !terms.has_loss
+            || self.outline.epoch_at(base.at) == Some(base.epoch)
+            || base.epoch >= self.outline.last().0
+            || self.peers.get(&from).is_some_and(|peer| self.is_authority(&peer.inventory));
+        if is_current && self.state_needed().is_some_and(|needed| base.at >= needed) {
+            self.outline.rebase(self.rules.layout, base.clone());
+            self.snapshot = Some((snapshot, base));
+            self.find_missing();
+        }
+    }
+
+    pub(crate) fn on_inventory(&mut self, from: NodeId, round: u64, inventory: Inventory) {
+        let (round, known) = (round.wrapping_sub(self.salt), self.peers.get(&from));
+        let is_new = (known.map_or(0, |peer| peer.round) + 1..=self.round).contains(&round);
+        if !is_new || !inventory.outline.is_sound(self.rules.layout) {
+            return;
+        }
+        let first_heard = known.map_or(self.round, |peer| peer.first_heard);
+        if self.is_outlined {
+            self.outline.promises = (self.rules.learn)(&self.outline.promises, &inventory.outline.promises);
+            self.drop_undecided(&inventory);
+        }
+        self.peers.insert(from, Peer { inventory, round, first_heard });
+        if !self.is_outlined
+            && let Ok(outline) = self.infer()
+        {
+            (self.outline, self.is_outlined) = (outline, true);
+            self.find_missing();
+            self.fetch_from(from);
+        }
+        self.take_snapshot();
+    }
+
+    /// Whether this peer has every entry that this replica has helped to decide, or still may.
+    fn is_authority(&self, peer: &Inventory) -> bool {
+        let (own, theirs) = ((self.rules.terms)(&self.outline), (self.rules.terms)(&peer.outline));
+        peer.is_leader && theirs.current >= own.leader_min || Mutant::RepairDropsOnAnyWord.is_on()
+    }
+
+    /// Drops the missing entries that a leader does not have.
+    fn drop_undecided(&mut self, peer: &Inventory) {
+        if !self.is_authority(peer) {
+            return;
+        }
+        let is_final = !(self.rules.terms)(&self.outline).has_loss;
+        let from = peer.outline.base.at.max(if is_final { self.outline.decided } else { Index::ZERO }).next();
+        let lacks = |(at, epoch): &(&Index, &Epoch)| match (self.rules.layout, peer.outline.epoch_at(**at)) {
+            (Layout::Chain, theirs) => theirs != Some(**epoch),
+            (Layout::Slots, theirs) => theirs.is_none(),
+        };
+        let dropped: Vec<Index> = self.missing.range(from..).filter(lacks).map(|(at, _)| *at).collect();
+        if !dropped.is_empty() {
+            dropped.into_iter().for_each(|at| self.outline.remove(self.rules.layout, at));
+            self.find_missing();
+        }
+    }
+
+    pub(crate) fn on_copies(&mut self, from: NodeId, entries: Vec<Entry>) {
+        let before = self.missing.len();
+        for Entry { at, epoch, value } in entries.into_iter().filter(|entry| entry.value.is_sound()) {
+            match self.missing.get(&at) {
+                Some(lost) if *lost == epoch => {}
+                Some(lost) if *lost < epoch && self.rules.layout == Layout::Slots => {
+                    self.outline.set(Layout::Slots, at, epoch);
+                }
+                _ => continue,
+            }
+            self.missing.remove(&at);
+            self.values.insert((at, epoch), value);
+        }
+        if self.missing.len() < before {
+            self.progress = self.round;
+            self.fetch_from(from);
+        }
+    }
+
+    /// What this replica can tell a peer that is damaged too.
+    pub(crate) fn inventory(&self) -> Inventory {
+        Inventory {
+            outline: self.outline.clone(),
+            is_complete: self.was_complete,
+            is_leader: false,
+            peer_life: 0,
+            state: self.snapshot.as_ref().map_or(Index::ZERO, |(_, base)| base.at),
+            electorate: self.electorate.clone(),
+        }
+    }
+
+    /// The readable entries.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = Entry> {
+        self.values.iter().map(|(&(at, epoch), value)| Entry { at, epoch, value: value.clone() })
+    }
+
+    /// The repaired log and its last decided index, once nothing is missing.
+    pub(crate) fn result(&self) -> Option<(Vec<Fact>, Index)> {
+        if !self.is_outlined || !self.missing.is_empty() || !self.has_state() {
+            return None;
+        }
+        let Outline { life, promises, base, decided, .. } = self.outline.clone();
+        let mut facts = vec![Fact::Life(life), Fact::Promises(promises)];
+        facts.extend((base.at > Index::ZERO).then_some(Fact::Base(base)));
+        let entry = |(at, epoch)| Fact::Entry(Entry { at, epoch, value: self.values[&(at, epoch)].clone() });
+        facts.extend(self.outline.entries().map(entry).chain([Fact::Decided(decided)]));
+        Some((facts, decided))
+    }
+
+    /// What the repair waits for, for the operator.
+    pub(crate) fn obstacle(&self) -> String {
+        if !self.is_outlined {
+            return format!(
+                "this member has lost records of unknown content: {}",
+                self.infer().err().unwrap_or_default()
+            );
+        }
+        let show = |Span { first, last, epoch }: &Span| match first == last {
+            true => format!("entry {} (term {})", first.0, epoch.number),
+            false => format!("entries {} to {} (term {})", first.0, last.0, epoch.number),
+        };
+        let (state, spans) = (self.state_needed().filter(|_| !self.has_state()), self.missing_spans());
+        let mut lost: Vec<String> =
+            state.map(|at| format!("the state up to entry {}", at.0)).into_iter().collect();
+        lost.extend(spans.iter().take(SPANS_SHOWN).map(show));
+        lost.extend((spans.len() > SPANS_SHOWN).then(|| format!("{} entries in all", self.missing.len())));
+        let lost = lost.join(", ");
+        let members: BTreeSet<NodeId> = self.configurations().into_iter().flat_map(Members::all).collect();
+        let is_silent = |id: &NodeId| *id != self.me && self.answering().all(|(peer, _)| peer != *id);
+        let is_offered =
+            self.state_needed().is_some_and(|at| self.answering().any(|(_, peer)| peer.state >= at));
+        match names(members.into_iter().filter(is_silent)) {
+            _ if is_offered => format!("missing: {lost}; waiting for a peer's snapshot"),
+            silent if silent.is_empty() => format!("no member has an intact copy of {lost}; {LAST_RESORT}"),
+            silent => format!("missing: {lost}; no answer from {silent} (down, or of an older release)"),
+        }
+    }
+}
+
+fn names(members: impl Iterator<Item = NodeId>) -> String {
+    members.map(|id| format!("member {id}")).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,241 @@
+//! A replica's side of a [repair](crate::repair): its own, during which the protocol gets no input, and its peers'.
+
+use std::sync::Arc;
+
+use synod_core::outline::{Base, Entry, Fact, Outline};
+use synod_core::repair::{Condition, Repairable, Salvage, is_damage};
+use synod_core::{
+    Config, Index, Input, Machine, NodeId, Output, Protocol, Recovered, Refusal, SnapshotRef, Time,
+};
+
+use super::Replica;
+use crate::halt::Halt;
+use crate::repair::{Electorate, Inventory, Remains, Repair, RepairMessage, copies};
+use crate::world::{Io, Packet, World};
+
+/// Rounds of a repair in one [`TransferLimits::patience`](crate::TransferLimits::patience).
+const ROUNDS_IN_PATIENCE: u32 = 4;
+/// A repair without progress is reported after so many rounds, and then at this interval or when its obstacle changes.
+const ROUNDS_BEFORE_REPORT: u64 = 8;
+const ROUNDS_BETWEEN_REPORTS: u64 = 240;
+
+/// The state of a replica while it is repaired.
+pub(super) struct Repairing<P: Protocol> {
+    repair: Repair,
+    config: Config<P::Options>,
+    /// The snapshot whose state the machine has.
+    restored: Option<SnapshotRef>,
+    peers: Vec<NodeId>,
+    /// When the next round begins; `None` while the repaired log is being written.
+    pub(super) round_at: Option<Time>,
+    /// What the operator was told last.
+    pub(super) report: String,
+}
+
+/// Adds records to an outline, and returns their entries.
+fn replay<P: Protocol>(protocol: &Repairable<P>, outline: &mut Outline, records: &[P::Record]) -> Vec<Entry> {
+    let entry = |record| {
+        let fact = (protocol.fact)(record, &outline.promises);
+        outline.apply(protocol.rules.layout, &fact);
+        if let Fact::Entry(entry) = fact { Some(entry) } else { None }
+    };
+    records.iter().filter_map(entry).collect()
+}
+
+/// Restores the machine from the snapshot. If anything is damaged, moves the records into a repair.
+pub(super) fn restore<P: Protocol>(
+    config: &Config<P::Options>,
+    found: &mut Recovered<P::Record>,
+    machine: &mut impl Machine,
+) -> Result<Option<Box<Repairing<P>>>, Halt> {
+    let mut condition = std::mem::take(&mut found.condition);
+    let state_min = found.snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.at);
+    if let Some(Err(source)) = found.snapshot.as_ref().map(|snapshot| machine.restore(snapshot)) {
+        condition = match condition {
+            Condition::Intact if is_damage(&source) => {
+                let cause = source.to_string();
+                // The rest is advice for a member that cannot be repaired.
+                Condition::Damaged(Salvage::of_state(cause.split("; ").next().unwrap_or_default().to_owned()))
+            }
+            Condition::Damaged(_) if is_damage(&source) => condition,
+            _ => return Err(Halt::Restore { at: state_min, source }),
+        };
+        found.snapshot = None;
+    }
+    let Condition::Damaged(Salvage { cause, mut outline, is_complete, others }) = condition else {
+        return Ok(None);
+    };
+    let protocol = P::REPAIR.expect("only a protocol that can be repaired is given damaged files");
+    let mut entries = replay(&protocol, &mut outline, &std::mem::take(&mut found.records));
+    entries.extend(others.iter().filter_map(|record| match (protocol.fact)(record, &outline.promises) {
+        Fact::Entry(entry) => Some(entry),
+        _ => None,
+    }));
+    let (snapshot, applied) = (found.snapshot.clone(), found.applied);
+    let remains = Remains { outline, is_complete, entries, snapshot, state_min, applied };
+    let salt = synod_core::Rng::new(config.seed).next_u64();
+    Ok(Some(Box::new(Repairing {
+        repair: Repair::new(config.id, protocol.rules, &Arc::new(config.members.clone()), salt, remains),
+        config: config.clone(),
+        restored: found.snapshot.clone(),
+        peers: Vec::new(),
+        round_at: Some(Time::ZERO),
+        report: cause,
+    })))
+}
+
+impl<P: Protocol, M: Machine> Replica<P, M> {
+    /// While this replica is repaired: its damage, or what the repair waits for.
+    pub fn repair_status(&self) -> Option<&str> {
+        self.repairing.as_ref().map(|repairing| repairing.report.as_str())
+    }
+
+    /// Names the peers that a repair can ask: a damaged log may not know the present members.
+    pub fn set_repair_peers(&mut self, peers: impl Iterator<Item = NodeId>) {
+        if let Some(repairing) = &mut self.repairing {
+            repairing.peers = peers.collect();
+        }
+    }
+
+    /// Takes an input in the protocol's place.
+    pub(super) fn step_in_repair(&mut self, now: Time, input: Input<P::Message>) {
+        let (Some(repairing), Some(protocol)) = (&mut self.repairing, P::REPAIR) else { return };
+        match input {
+            Input::Propose(batch) => self.out.refuse(batch, Refusal::NoLeader),
+            Input::Read(read) => self.out.refuse_read(read, Refusal::NoLeader),
+            Input::Reconfigure(_) | Input::Transfer(_) => {
+                self.out.decline(Refusal::NotLeader { leader: None })
+            }
+            Input::Installed { from, message, snapshot } if repairing.round_at.is_some() => {
+                if let Some(base) = (protocol.installed)(message) {
+                    repairing.repair.on_snapshot(from, snapshot, base);
+                }
+            }
+            // Only the repaired log is written, and a protocol takes all that it starts with for durable.
+            Input::Durable(_) => {
+                self.repairing = None;
+                self.out.note("the damaged files are repaired; this member takes part again".to_owned());
+                self.protocol.flush(now, &mut self.out);
+                self.step(now, input);
+            }
+            _ => {}
+        }
+    }
+
+    /// A piece of a peer's snapshot was written.
+    pub(super) fn on_repair_piece(&mut self, from: NodeId) {
+        if let Some(repairing) = &mut self.repairing {
+            repairing.repair.on_piece(from);
+        }
+    }
+
+    /// Takes a flush in the protocol's place.
+    pub(super) fn flush_repair<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
+        let (Some(repairing), Some(protocol)) = (&mut self.repairing, P::REPAIR) else { return Ok(()) };
+        let Repairing { repair, round_at: Some(round_at), report, peers, .. } = &mut **repairing else {
+            return Ok(());
+        };
+        if *round_at <= now {
+            *round_at = now + self.limits.transfer.patience / ROUNDS_IN_PATIENCE;
+            repair.begin_round(peers);
+            if let Some(rounds) = repair.rounds_stalled().checked_sub(ROUNDS_BEFORE_REPORT) {
+                let before = std::mem::replace(report, repair.obstacle());
+                if before != *report || rounds % ROUNDS_BETWEEN_REPORTS == 0 {
+                    self.out.note(format!("the repair is blocked: {report}"));
+                }
+            }
+        }
+        self.snapshots
+            .packets
+            .extend(repair.outbox.drain(..).map(|(to, message)| (to, Packet::Repair(message))));
+        let Some((facts, applied)) = repair.result() else { return Ok(()) };
+
+        let snapshot = repair.snapshot.as_ref().map(|(snapshot, _)| snapshot.clone());
+        if let Some(new) = &snapshot
+            && repairing.restored.as_ref().is_none_or(|own| !Arc::ptr_eq(&own.source, &new.source))
+        {
+            self.machine.restore(new).map_err(|source| Halt::Restore { at: new.at, source })?;
+            self.applied = new.at;
+            self.snapshots.stand_on(new.clone());
+        }
+        let records = facts.into_iter().flat_map(protocol.records).collect();
+        let found = Recovered { records, snapshot: snapshot.clone(), applied, ..Recovered::default() };
+        self.protocol = P::open(&repairing.config, found, now, &mut self.out);
+        // The checkpoint covers what the opening has written.
+        self.out.records.clear();
+        let mut records = Vec::new();
+        self.protocol.checkpoint(&mut records);
+        let none = || SnapshotRef::in_memory(Index::ZERO, bytes::Bytes::new());
+        world.io().checkpoint(&snapshot.unwrap_or_else(none), records, self.out.written());
+        repairing.round_at = None;
+        Ok(())
+    }
+
+    /// A protocol for the time of a repair. It only gives a status: a follower that knows no leader.
+    pub(super) fn idle_protocol(config: &Config<P::Options>, now: Time) -> P {
+        P::open(config, Recovered::default(), now, &mut Output::default())
+    }
+
+    pub(super) fn on_repair_message(&mut self, now: Time, from: NodeId, message: RepairMessage) {
+        let Some(protocol) = P::REPAIR.filter(|_| from != self.id) else { return };
+        let response = match (message, self.repairing.as_mut().filter(|it| it.round_at.is_some())) {
+            (RepairMessage::Inventory { round, inventory }, Some(own)) => {
+                return own.repair.on_inventory(from, round, *inventory);
+            }
+            (RepairMessage::Copies(entries), Some(own)) => return own.repair.on_copies(from, entries),
+            (RepairMessage::Inventory { .. } | RepairMessage::Copies(_), None) => None,
+            (RepairMessage::Survey { round }, _) => Some(RepairMessage::Inventory {
+                round,
+                inventory: Box::new(self.stock(&protocol, from).inventory),
+            }),
+            (RepairMessage::Fetch(wanted), _) => {
+                let Stock { inventory, entries, .. } = self.stock(&protocol, from);
+                copies(protocol.rules.layout, &wanted, &inventory.outline, entries.into_iter())
+            }
+            (RepairMessage::FetchSnapshot(needed), _) => {
+                match self.stock(&protocol, from).snapshot.filter(|(_, base)| base.at >= needed) {
+                    Some((snapshot, base)) => {
+                        let whole = || self.machine.for_peer_job(&snapshot);
+                        self.snapshots.transfers.start(now, from, &snapshot, whole, (protocol.install)(base));
+                    }
+                    None => {
+                        self.snapshots.is_wanted |= self.snapshots.writing.is_none() && self.applied >= needed
+                    }
+                }
+                None
+            }
+        };
+        self.snapshots.packets.extend(response.map(|response| (from, Packet::Repair(response))));
+    }
+
+    fn stock(&self, protocol: &Repairable<P>, peer: NodeId) -> Stock {
+        if let Some(Repairing { repair, .. }) = self.repairing.as_deref() {
+            let (inventory, snapshot) = (repair.inventory(), repair.snapshot.clone());
+            return Stock { inventory, entries: repair.entries().collect(), snapshot };
+        }
+        let (held, mut outline) = ((protocol.holdings)(&self.protocol, peer), Outline::default());
+        let entries = replay(protocol, &mut outline, &held.records);
+        outline.apply(protocol.rules.layout, &Fact::Decided(self.protocol.status().decided));
+        let inventory = Inventory {
+            electorate: Electorate::of(
+                &protocol.rules,
+                &outline,
+                &Arc::new(self.protocol.members_in_force()),
+            ),
+            outline,
+            is_complete: true,
+            is_leader: held.is_leader,
+            peer_life: held.peer_life,
+            state: self.applied,
+        };
+        let snapshot = self.snapshots.newest.clone().zip(held.snapshot);
+        Stock { inventory, entries, snapshot: snapshot.filter(|(snapshot, base)| snapshot.at == base.at) }
+    }
+}
+
+/// What a replica can give to a damaged peer.
+struct Stock {
+    inventory: Inventory,
+    entries: Vec<Entry>,
+    snapshot: Option<(SnapshotRef, Base)>,
+}

@@ -1,0 +1,273 @@
+//! Damage that a cluster must repair by itself, on any number of replicas at once.
+//!
+//! Unlike other corruption, it excuses nothing: a repaired replica must keep every promise, and the liveness phase needs
+//! all replicas back. What is damaged has a copy: each entry on another replica or in the newest snapshot.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_core::outline::{Epoch, Fact, Layout};
+use synod_core::repair::Condition;
+use synod_core::{Index, NodeId, Protocol, Rng, Wire};
+use synod_wal::{Identity, Log, LogOptions, OnDamage};
+
+use super::{CLUSTER, Health, World};
+use crate::disk::{Loss, SimDisk};
+use crate::family::{Family, Finality};
+use crate::faults::FaultKind;
+use crate::subject::Subject;
+use crate::trace::Lasts;
+
+/// A batch of a log on disk.
+#[derive(Clone, Debug)]
+pub struct StoredBatch {
+    /// Its file.
+    pub file: String,
+    /// Its bytes in that file.
+    pub range: Range<usize>,
+    /// Its entries.
+    pub entries: Vec<(Index, Epoch)>,
+}
+
+fn identity(node: NodeId) -> Identity {
+    Identity { cluster: CLUSTER, node }
+}
+
+/// The files with this prefix, and their lengths.
+fn files(disk: &SimDisk, prefix: &str) -> Vec<(String, usize)> {
+    disk.files().into_iter().filter(|(name, length)| name.starts_with(prefix) && *length > 0).collect()
+}
+
+fn any_bit(bytes: &Range<usize>, rng: &mut Rng) -> usize {
+    bytes.start * 8 + rng.below(bytes.len() as u64 * 8) as usize
+}
+
+/// Flips a bit of a file, truncates it, or deletes it.
+fn spoil(disk: &SimDisk, (name, length): &(String, usize), rng: &mut Rng) {
+    match rng.below(3) {
+        0 => disk.flip(name, rng.below(*length as u64 * 8) as usize),
+        1 => disk.truncate(name, (rng.below(*length as u64) as usize) >> rng.below(6)),
+        _ => disk.delete(name),
+    }
+}
+
+impl<F: Family, S: Subject> World<F, S> {
+    /// The valid batches of a replica's log.
+    #[must_use]
+    pub fn stored_batches(&self, id: NodeId) -> Vec<StoredBatch> {
+        let entry = |bytes: &Bytes| {
+            let record = Wire::decode_all(bytes.clone()).ok()?;
+            match (F::Protocol::REPAIR?.fact)(&record, &Bytes::new()) {
+                Fact::Entry(entry) => Some((entry.at, entry.epoch)),
+                _ => None,
+            }
+        };
+        let mut stored = Vec::new();
+        for (file, batches) in synod_wal::batches_on(&self.disk(id).copy(0), identity(id)).unwrap_or_default()
+        {
+            stored.extend(batches.into_iter().map(|batch| StoredBatch {
+                file: file.clone(),
+                entries: batch.records.iter().filter_map(entry).collect(),
+                range: batch.range,
+            }));
+        }
+        stored
+    }
+
+    /// While a replica is repaired: its damage, or what the repair waits for.
+    #[must_use]
+    pub fn repair_status(&self, id: NodeId) -> Option<&str> {
+        self.nodes[id.0 as usize - 1].running.as_ref()?.replica().repair_status()
+    }
+
+    /// Stops a replica for this time, with all that it has written on its disk, so that the disk can be damaged.
+    pub fn stop_for_damage(&mut self, id: NodeId, down: Duration) {
+        let noted = self.node(id).running.as_ref().map(|running| running.storage.noted());
+        self.crash(id, Some(Loss::Nothing), down);
+        let node = self.node(id);
+        (node.noted, node.is_decayed) = (noted.unwrap_or_default(), true);
+    }
+
+    pub(super) fn decay(&mut self, draw: u64, down: Duration) {
+        let (mut rng, voters) = (Rng::new(draw), self.voters());
+        // Earlier damage has taken copies, and a member that stays away can block a repair.
+        let is_ready = |id: &NodeId| {
+            let node = &self.nodes[id.0 as usize - 1];
+            node.has_run && node.health == Health::Fine && node.known.addresses.len() > 1
+        };
+        if voters.len() < 2 || !voters.iter().all(is_ready) || self.nodes.iter().any(|node| node.is_decayed) {
+            return;
+        }
+        let one = self.leader().filter(|id| voters.contains(id) && rng.chance(0.4));
+        let one = one.unwrap_or(voters[rng.below(voters.len() as u64) as usize]);
+        // While the members change, the others' copies may leave with them.
+        let is_stable = self.nodes.iter().filter(|node| voters.contains(&node.id)).all(|node| {
+            let protocol = node.running.as_ref().map(|running| running.replica().protocol());
+            let latest = protocol
+                .filter(|protocol| F::copies_on_majority(protocol))
+                .map(|protocol| protocol.status().members);
+            !self.plan.changes_members()
+                || latest.is_some_and(|it| !it.is_joint() && it.voters.iter().eq(&voters))
+        });
+        match rng.below(5) {
+            _ if !is_stable => {}
+            0 if voters.len() > 2 => self.decay_while_running(one, &mut rng),
+            1 | 2 if voters.len() > 2 => {
+                let others = voters.iter().copied().filter(|id| *id != one && rng.chance(0.5));
+                let minority: Vec<NodeId> =
+                    [one].into_iter().chain(others).take((voters.len() - 1) / 2).collect();
+                minority.into_iter().for_each(|id| self.decay_anything(id, down, &mut rng));
+            }
+            _ => self.decay_everywhere(&voters, down, &mut rng),
+        }
+    }
+
+    /// Damages any files of one replica, in any way.
+    fn decay_anything(&mut self, id: NodeId, down: Duration, rng: &mut Rng) {
+        self.stop_for_damage(id, down);
+        let (disk, share) = (self.disk(id).clone(), [0.2, 0.5, 1.0][rng.below(3) as usize]);
+        let batches = self.stored_batches(id);
+        for batch in batches.iter().rev().take(rng.below(4) as usize) {
+            disk.flip(&batch.file, any_bit(&batch.range, rng));
+        }
+        let is_found = || self.salvage(id, &disk).is_some();
+        for file in ["log-", "snapshot-", "values-", "outline"].iter().flat_map(|prefix| files(&disk, prefix))
+        {
+            // Without the outline, some losses at the end of a log look like a power failure.
+            let is_evidence = file.0 == "outline"
+                && Log::examine(Arc::new(disk.copy(0)), identity(id)).is_ok()
+                && is_found();
+            if rng.chance(share) && !is_evidence {
+                spoil(&disk, &file, rng);
+            }
+        }
+        self.fault(Some(id), FaultKind::Decay, Lasts::AMoment, || {
+            "its files are changed, truncated or deleted".to_owned()
+        });
+    }
+
+    /// If a replica's log is damaged, whether it knows what it has lost.
+    fn salvage(&self, id: NodeId, disk: &SimDisk) -> Option<bool> {
+        let options = LogOptions { on_damage: OnDamage::Salvage, ..LogOptions::default() };
+        match Log::open(Arc::new(disk.copy(0)), identity(id), options).ok()?.1.condition {
+            Condition::Damaged(salvage) => Some(salvage.is_complete),
+            _ => None,
+        }
+    }
+
+    /// Stops all voters, and damages batches and snapshots of each, as long as one copy of every entry is left.
+    fn decay_everywhere(&mut self, voters: &[NodeId], down: Duration, rng: &mut Rng) {
+        voters.iter().for_each(|id| self.stop_for_damage(*id, down));
+        let logs: Vec<(NodeId, Vec<StoredBatch>)> =
+            voters.iter().map(|id| (*id, self.stored_batches(*id))).collect();
+        let snapshot_of = |id: NodeId| {
+            let found = Log::examine(Arc::new(self.disk(id).copy(0)), identity(id)).ok();
+            found.and_then(|(found, _)| found.snapshot).map_or(Index::ZERO, |snapshot| snapshot.at())
+        };
+        let Some((mut covered, keeper)) = voters.iter().map(|id| (snapshot_of(*id), *id)).max() else {
+            return;
+        };
+        // Where decisions may be lost, that snapshot may be of another history.
+        if F::finality(&self.plan.options) != Finality::Certain {
+            covered = Index::ZERO;
+        }
+        // For each entry that a log still has, the batches that hold it.
+        let mut holders: BTreeMap<(Index, Epoch), Vec<(NodeId, usize)>> = BTreeMap::new();
+        for (id, batches) in &logs {
+            let mut log = BTreeMap::new();
+            for (number, (at, epoch)) in
+                (0..).zip(batches).flat_map(|(n, it)| it.entries.iter().map(move |e| (n, *e)))
+            {
+                if F::Protocol::REPAIR.is_some_and(|repair| repair.rules.layout == Layout::Chain) {
+                    log.split_off(&at);
+                }
+                log.insert(at, (epoch, number));
+            }
+            log.into_iter().for_each(|(at, (epoch, number))| {
+                holders.entry((at, epoch)).or_default().push((*id, number))
+            });
+        }
+        holders.retain(|(at, _), _| *at > covered);
+        let spared: BTreeSet<(NodeId, usize)> =
+            holders.values().map(|batches| batches[rng.below(batches.len() as u64) as usize]).collect();
+        let share = [0.05, 0.3, 1.0][rng.below(3) as usize];
+        for (id, batches) in logs {
+            let disk = self.disk(id).clone();
+            let mut flips: Vec<(String, usize)> = Vec::new();
+            for (number, StoredBatch { file, range, .. }) in batches.into_iter().enumerate() {
+                let bit = any_bit(&range, rng);
+                flips.extend((rng.chance(share) && !spared.contains(&(id, number))).then_some((file, bit)));
+            }
+            flips.iter().for_each(|(file, bit)| disk.flip(file, *bit));
+            // The last writes may be in no outline yet. A majority that loses those cannot know what it has decided.
+            while self.salvage(id, &disk) == Some(false) && !flips.is_empty() {
+                flips.drain(flips.len() * 3 / 4..).for_each(|(file, bit)| disk.flip(&file, bit));
+            }
+            let loses_state = id != keeper && covered > Index::ZERO && rng.chance(0.4);
+            let prefix = if rng.chance(0.5) { "snapshot-" } else { "values-" };
+            files(&disk, prefix).iter().filter(|_| loses_state).for_each(|file| spoil(&disk, file, rng));
+            let state = if loses_state { ", and so is its state" } else { "" };
+            let text = || format!("{} batches of its log are damaged{state}", flips.len());
+            self.fault(Some(id), FaultKind::Decay, Lasts::AMoment, text);
+        }
+    }
+
+    /// Damages the log of a running replica, whose scrub must find that.
+    fn decay_while_running(&mut self, id: NodeId, rng: &mut Rng) {
+        let is_idle = self.paused(id).is_none()
+            && self.node(id).running.as_ref().is_some_and(|it| it.storage.is_idle());
+        let mut batches = self.stored_batches(id);
+        batches.retain(|batch| is_idle && !batch.entries.is_empty());
+        let Some(StoredBatch { file, range, .. }) =
+            batches.get(rng.below(batches.len().max(1) as u64) as usize)
+        else {
+            return;
+        };
+        self.disk(id).flip(file, any_bit(range, rng));
+        self.node(id).is_decayed = true;
+        self.fault(Some(id), FaultKind::Decay, Lasts::AMoment, || {
+            format!("a bit of {file} flips while it runs")
+        });
+        match self.scrub(id) {
+            Some(_) => self.with(id, |member, _| member.rewrite_files()),
+            None => self.broken(("the scrub is right", format!("{id:?} does not find the damage in {file}"))),
+        }
+    }
+
+    /// The damage that a running replica's scrub finds.
+    fn scrub(&self, id: NodeId) -> Option<String> {
+        let running = self.nodes[id.0 as usize - 1].running.as_ref()?;
+        running.storage.scrubber().check(&mut |_| true).err()?.damage()
+    }
+
+    /// At the end of a run: the scrub must find nothing on a disk that was never damaged.
+    pub(super) fn judge_scrubs(&mut self) {
+        let mut sound =
+            self.nodes.iter().filter(|node| !node.harmed && !self.plan.faults.has(FaultKind::Decay));
+        if let Some((id, damage)) = sound.find_map(|node| Some((node.id, self.scrub(node.id)?))) {
+            self.broken((
+                "the scrub is right",
+                format!("{id:?} reports damage where there is none: {damage}"),
+            ));
+        }
+    }
+
+    /// After a checkpoint: a replica that is whole again must have every promise that it had made.
+    pub(super) fn judge_repair(&mut self, id: NodeId, was_repairing: bool) {
+        if !was_repairing && !self.node(id).is_decayed || self.scrub(id).is_some() {
+            return;
+        }
+        self.counts.repaired += 1;
+        let node = self.node(id);
+        node.is_decayed = false;
+        let Some(running) = node.running.as_ref().filter(|_| !node.harmed) else { return };
+        if let Some(what) =
+            node.promised.iter().find_map(|promised| F::forgot(promised, running.replica().protocol()))
+        {
+            self.broken(("durability", format!("{id:?} has forgotten a promise in its repair: {what}")));
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! The log of a protocol: it keeps the [file `outline`](crate::note) in step with its records.
+
+use std::io;
+use std::ops::Deref;
+
+use bytes::{Bytes, BytesMut};
+use synod_core::outline::{Fact, Layout, Outline};
+use synod_core::{Index, Protocol, Wire};
+
+use crate::checkpoint::Superseded;
+use crate::disk::DiskFile;
+use crate::error::{LogError, is_full};
+use crate::log::Log;
+use crate::mutants::Mutant;
+use crate::note::{NAME, Note};
+
+type Meaning<R> = (Layout, fn(&R, &Bytes) -> Fact);
+
+/// A [`Log`] of records `R`. Its methods and their errors are the log's.
+pub struct OutlinedLog<R> {
+    log: Log,
+    /// `None` if the protocol cannot be repaired.
+    meaning: Option<Meaning<R>>,
+    note: Note,
+    file: Option<Box<dyn DiskFile>>,
+    buffer: BytesMut,
+}
+
+impl<R> Deref for OutlinedLog<R> {
+    type Target = Log;
+
+    fn deref(&self) -> &Log {
+        &self.log
+    }
+}
+
+/// A log without an outline.
+impl<R> From<Log> for OutlinedLog<R> {
+    fn from(log: Log) -> Self {
+        let note = Note { cluster: log.identity.cluster, node: log.identity.node, ..Note::default() };
+        OutlinedLog { log, meaning: None, note, file: None, buffer: BytesMut::new() }
+    }
+}
+
+impl<R: Wire> OutlinedLog<R> {
+    /// Continues a log that was opened with these records.
+    pub fn new<P: Protocol<Record = R>>(log: Log, records: &[R]) -> Self {
+        let meaning = P::REPAIR.map(|repair| (repair.rules.layout, repair.fact));
+        let mut outlined = OutlinedLog { meaning, ..log.into() };
+        outlined.take(records, |_| true);
+        outlined
+    }
+
+    /// See [`Log::append`].
+    pub fn append(&mut self, record: &R) -> Result<(), LogError> {
+        self.log.append(record)?;
+        let is_kept = |fact: &Fact| !(Mutant::OutlineOmitsVotes.is_on() && matches!(fact, Fact::Promises(_)));
+        self.take(std::slice::from_ref(record), is_kept);
+        Ok(())
+    }
+
+    /// See [`Log::note_applied`].
+    pub fn note_applied(&mut self, at: Index) {
+        self.log.note_applied(at);
+    }
+
+    /// See [`Log::write`].
+    pub fn write(&mut self) -> Result<(), LogError> {
+        self.log.write()
+    }
+
+    /// See [`Log::sync_written`].
+    pub fn sync_written(&mut self) -> Result<(), LogError> {
+        self.log.sync_written().and_then(|()| self.store())
+    }
+
+    /// See [`Log::sync`].
+    pub fn sync(&mut self) -> Result<(), LogError> {
+        self.log.sync().and_then(|()| self.store())
+    }
+
+    /// See [`Log::mark`].
+    pub fn mark(&mut self) -> Result<(), LogError> {
+        self.log.mark().and_then(|()| self.store())
+    }
+
+    /// Marks the log for a planned stop, and records that it ends here. Nothing may be appended afterwards.
+    pub fn close(&mut self) -> Result<(), LogError> {
+        // The file is opened again, so that it is synced, and created if it was deleted.
+        (self.note.is_closed, self.file) = (true, None);
+        self.mark()
+    }
+
+    /// See [`Log::checkpoint`].
+    pub fn checkpoint(&mut self, snapshot: Index, records: &[R]) -> Result<Superseded, LogError> {
+        let superseded = self.log.checkpoint(snapshot, records)?;
+        self.note.outline = Outline::default();
+        self.take(records, |_| true);
+        self.store().map(|()| superseded)
+    }
+
+    /// See [`Log::begin_checkpoint`].
+    pub fn begin_checkpoint(&mut self) -> Result<(), LogError> {
+        self.log.begin_checkpoint().and_then(|()| self.store())
+    }
+
+    /// See [`Log::finish_checkpoint`].
+    pub fn finish_checkpoint(
+        &mut self,
+        snapshot: Index,
+        records: &[R],
+    ) -> Result<Option<Superseded>, LogError> {
+        let Some(superseded) = self.log.finish_checkpoint(snapshot, records)? else { return Ok(None) };
+        // The other records repeat what the outline had when the checkpoint began.
+        let before = self.note.outline.base.at;
+        self.take(records, |fact| matches!(fact, Fact::Base(base) if base.at > before));
+        self.store().map(|()| Some(superseded))
+    }
+
+    fn take(&mut self, records: &[R], is_kept: impl Fn(&Fact) -> bool) {
+        let Some((layout, fact)) = self.meaning else { return };
+        for record in records {
+            let fact = fact(record, &self.note.outline.promises);
+            if is_kept(&fact) {
+                self.note.outline.apply(layout, &fact);
+            }
+        }
+    }
+
+    /// Writes the outline, if all its records are durable.
+    fn store(&mut self) -> Result<(), LogError> {
+        let (Some((layout, _)), Some(end)) = (self.meaning, self.log.durable_end()) else { return Ok(()) };
+        (self.note.end, self.note.snapshot) = (end, self.log.snapshot);
+        self.note.outline.apply(layout, &Fact::Decided(self.log.applied));
+        let stored =
+            self.write_note().or_else(|error| if is_full(&error) { self.discard() } else { Err(error) });
+        stored.or_else(|error| self.log.end(LogError::io("writing", self.log.disk.path(NAME), error)))
+    }
+
+    fn write_note(&mut self) -> io::Result<()> {
+        if let Some(file) = &self.file {
+            return self.note.write(&**file, &mut self.buffer);
+        }
+        let disk = &self.log.disk;
+        let file = match disk.open(NAME) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(NAME)?,
+            opened => opened?,
+        };
+        self.note.write(&*file, &mut self.buffer)?;
+        // The note of a planned stop must be gone before anything new is acknowledged.
+        file.sync_data()?;
+        self.file = Some(file);
+        Ok(())
+    }
+
+    /// On a full disk the log continues without an outline.
+    fn discard(&mut self) -> io::Result<()> {
+        self.file = None;
+        match self.log.disk.remove(NAME) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| self.log.disk.sync_dir()),
+        }
+    }
+}
