@@ -105,3 +105,10 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: requests to the backup's bucket fail; `synod status` prints the error"
           runbook: docs/runbooks.md#synodbackupfailing
+      - alert: SynodFilesDamaged
+        expr: synod_damaged{job=~".*(synod|etcd).*"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged files that are not repaired; its log says what is missing"
+          runbook: docs/runbooks.md#synodfilesdamaged

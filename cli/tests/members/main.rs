@@ -6,6 +6,7 @@ mod absences;
 mod common;
 mod failover;
 mod leadership;
+mod repair;
 mod replacement;
 
 use std::{fs, thread};

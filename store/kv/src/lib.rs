@@ -19,7 +19,7 @@
 //! - `mvcc`, `index` (`leaf`, `slot`), `arena`, `version`, [`record`]: versions, their index and their storage;
 //!   `scrub`: freeing memory after compaction
 //! - [`values`]: long values, in files; [`operands`], [`holes`]: writes and replies that wait for them;
-//!   [`linked`]: snapshots that name them
+//!   [`linked`]: snapshots that name them; [`repair`]: replacing damaged ones
 
 mod arena;
 pub mod auth;
@@ -52,6 +52,7 @@ pub mod operands;
 pub mod pairs;
 pub mod range;
 pub mod record;
+pub mod repair;
 mod reply_wire;
 mod scrub;
 mod slot;

@@ -22,6 +22,7 @@ use synod_front::values::{Address, Place};
 use synod_kv::op::MemberAttributes;
 use synod_net::{Listener, PeerListener, PeerSecurity, TlsPort, listen, listen_unix};
 use synod_proxy::witness::signer::WitnessSigner;
+use synod_replica::Halt;
 use synod_replica::{CompactionPolicy, Limits};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{oneshot, watch};
@@ -36,8 +37,8 @@ use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::node::service::{StoreService, known_peers};
 use crate::node::space::{self, Sealer};
-use crate::node::{Handle, chores, corruption, joining};
-use crate::open::{Opened, open, options_of};
+use crate::node::{Handle, chores, corruption, joining, scrub, value_repair};
+use crate::open::{Opened, distrust_state, open, options_of};
 use crate::protocol::{self, Job, Served};
 use crate::replace::{self, desk::Desk};
 
@@ -47,6 +48,9 @@ use crate::{recover, take_over};
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// How long a stopping member waits for the collector of traces.
 const TRACES_MAX: Duration = Duration::from_secs(2);
+
+/// The time for background work to release the data directory, before a member opens it again.
+const REOPEN_AFTER: Duration = Duration::from_secs(1);
 
 /// A running member.
 pub struct Member {
@@ -124,7 +128,16 @@ fn run(
         runtime.shutdown_background();
         outcome
     };
-    match attempt(None) {
+    let mut outcome = attempt(None);
+    while let Err(loss @ MemberError::Halted(Halt::Unreadable { at })) = outcome {
+        std::thread::sleep(REOPEN_AFTER);
+        outcome = attempt(Some(loss));
+        // The same command again: no peer's state can replace this member's.
+        if matches!(outcome, Err(MemberError::Halted(Halt::Unreadable { at: again })) if again == at) {
+            break;
+        }
+    }
+    match outcome {
         // An operator has just removed it.
         Err(MemberError::Removed) if ready.lock().is_none() => Err(MemberError::Removed),
         Err(loss) if replace::may_cure(settings, &loss) => attempt(Some(loss)),
@@ -180,6 +193,10 @@ async fn serve<P: Served>(
     mut stopped: watch::Receiver<bool>,
     loss: Option<MemberError>,
 ) -> Result<(), MemberError> {
+    let (unreadable, loss) = match loss {
+        Some(MemberError::Halted(halt @ Halt::Unreadable { .. })) => (Some(halt), None),
+        loss => (None, loss),
+    };
     for remark in &settings.remarks {
         tracing::warn!("{remark}");
     }
@@ -249,6 +266,7 @@ async fn serve<P: Served>(
     let (applied_file, noted) =
         AppliedFile::open(&membership.paths.state, log.next_sequence()).map_err(noting)?;
     let mut found = recovered::<P>(recovery, noted)?;
+    unreadable.map_or(Ok(()), |halt| distrust_state(&mut found, halt))?;
     recover::go_on_alone::<P>(settings, &membership, &mut log, &mut found).await?;
     let checked = P::check_found(&config.options, &found.records);
     checked.map_err(|wrong| MemberError::Options(format!("{}: {wrong}", settings.data_dir.display())))?;
@@ -270,6 +288,8 @@ async fn serve<P: Served>(
     let adopts_snapshots = P::HAS_ONE_ORDER && P::PEERS_ARE_HONEST;
     let (pages, desk) = (node.clone(), Arc::new(Desk::new(settings, &membership, &security)));
     let _uploader = crate::node::backup::start(settings, &node, &machine)?;
+    let (scrubber, (repairs, inbox)) =
+        (log.scrubber(), tokio::sync::mpsc::channel(value_repair::MESSAGES_MAX));
     let parts = Parts::<P, _> {
         name: settings.name.clone(),
         identity: synod_net::Identity {
@@ -292,7 +312,12 @@ async fn serve<P: Served>(
         ],
         found,
         machine,
-        service: StoreService::new(node.0.clone(), membership, adopts_snapshots.then(|| decoding.clone())),
+        service: StoreService::new(
+            node.0.clone(),
+            membership,
+            adopts_snapshots.then(|| decoding.clone()),
+            repairs,
+        ),
         slow_apply: settings.observing.slow_apply,
     };
     let mut turning = tokio::spawn(node.engine().start(parts)?);
@@ -310,6 +335,8 @@ async fn serve<P: Served>(
     let mut serving = serve_clients(settings, &node, &checked, tracer.clone(), clients, http, metrics);
     let mut chores = start_chores(settings, &node, port, ready);
     chores.spawn(space::give_back(node.clone(), files, decoding));
+    chores.spawn(scrub::run(node.clone(), scrubber, settings.upkeep.scrub_bytes_per_second));
+    chores.spawn(value_repair::run(node.clone(), P::REPAIR.map(|_| inbox)));
     chores.spawn(corruption::watch(node.clone(), settings.upkeep.corruption, security.clone()));
 
     let told = async { drop(stopped.wait_for(|stop| *stop).await) };

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use synod_core::{Members, Time};
+use synod_core::repair::{Condition, Salvage};
+use synod_core::{Members, Recovered, Time};
 use synod_kv::linked;
 use synod_kv::values::{Files, Options};
-use synod_wal::{Identity, Log, LogOptions, RealDisk, Recovery, SnapshotFile};
+use synod_replica::Halt;
+use synod_wal::{Identity, Log, LogOptions, OnDamage, RealDisk, Recovery, SnapshotFile};
 
 use crate::config::Settings;
 use crate::error::MemberError;
@@ -28,7 +30,7 @@ pub(crate) struct Opened {
 /// Opens the data directory. `decoding` begins with the snapshot before the log's records are read.
 ///
 /// # Errors
-/// If the folder cannot be used, or its log is damaged or missing.
+/// If the folder cannot be used, or its log is damaged or missing and no peer can repair it.
 pub(crate) fn open<P: Served>(
     settings: &Settings,
     mut membership: Membership,
@@ -39,8 +41,12 @@ pub(crate) fn open<P: Served>(
     let locked = RealDisk::open(&paths.state)?;
     let log_dir = settings.wal_dir.as_ref().unwrap_or(&paths.log);
     log_move::run(&paths.log, log_dir)?;
+    // A restored member that has not run, and one that is to continue alone, have nobody to ask.
+    let has_peers =
+        membership.was_known && membership.restored_records.is_none() && !settings.force_new_cluster;
+    let on_damage = OnDamage::among::<P>(if has_peers { membership.addresses().len() } else { 0 });
     // Opening would create an empty log, which a later start with the right --wal-dir would find in its way.
-    if membership.was_known && log_move::segments(log_dir)?.is_empty() {
+    if membership.was_known && on_damage == OnDamage::Refuse && log_move::segments(log_dir)?.is_empty() {
         return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
     }
     let disk = paths.disk(locked, log_dir)?;
@@ -48,8 +54,11 @@ pub(crate) fn open<P: Served>(
         tracing::warn!("{warning}");
     }
     let identity = Identity { cluster: membership.cluster, node: membership.member };
-    let options =
-        LogOptions { synced_before: AppliedFile::synced_before(&paths.state), ..LogOptions::default() };
+    let options = LogOptions {
+        on_damage,
+        synced_before: AppliedFile::synced_before(&paths.state),
+        ..LogOptions::default()
+    };
     let unreadable =
         |source| FolderError::Io { path: paths.state.clone(), action: "opening the values in", source };
     // Where peers may lie, members compare their snapshots byte for byte.
@@ -62,7 +71,11 @@ pub(crate) fn open<P: Served>(
     let ahead = |snapshot: &SnapshotFile| decoding.begin(snapshot.to_ref(), Some(files.clone()));
     let (log, recovery) = Log::open_ahead(disk, identity, options, ahead)?;
     if let Some(snapshot) = &recovery.snapshot {
-        linked::announce(&snapshot.to_ref(), &files).map_err(unreadable)?;
+        match linked::announce(&snapshot.to_ref(), &files) {
+            // The replica finds it too, and gets a peer's snapshot.
+            Err(error) if on_damage == OnDamage::Salvage && synod_core::repair::is_damage(&error) => {}
+            announced => announced.map_err(unreadable)?,
+        }
     }
     for warning in &recovery.warnings {
         tracing::warn!("{warning}");
@@ -108,4 +121,15 @@ pub(crate) fn options_of<P: Served>(
     #[cfg(feature = "mutants")]
     let options = crate::mutant::activate::<P>(&settings.mutant, options)?;
     Ok(options)
+}
+
+/// Gives up the state on disk for a peer's, because a command has needed a value that cannot be read.
+pub(crate) fn distrust_state<R>(found: &mut Recovered<R>, halt: Halt) -> Result<(), MemberError> {
+    match found.condition {
+        Condition::Unrepairable => return Err(halt.into()),
+        Condition::Intact => found.condition = Condition::Damaged(Salvage::of_state(halt.to_string())),
+        Condition::Damaged(_) => {}
+    }
+    found.snapshot = None;
+    Ok(())
 }

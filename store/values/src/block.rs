@@ -79,12 +79,15 @@ pub(crate) fn pack(plain: &[u8], file: u64, offset: u64, out: &mut Vec<u8>) -> i
     Ok(())
 }
 
+/// Whether a stored block matches its checksum.
+pub(crate) fn is_intact(stored: &[u8], file: u64, offset: u64) -> bool {
+    stored.split_first_chunk().is_some_and(|(sum, rest)| *sum == checksum(file, offset, rest))
+}
+
 /// The plain form of a stored block; `None` if it is damaged.
 pub(crate) fn unpack(stored: &[u8], file: u64, offset: u64, plain_bytes: usize) -> Option<Bytes> {
     let (header, frame) = stored.split_at_checked(HEADER_BYTES)?;
-    if header[..4] != checksum(file, offset, &stored[4..])
-        || header[8..] != (plain_bytes as u32).to_le_bytes()
-    {
+    if !is_intact(stored, file, offset) || header[8..] != (plain_bytes as u32).to_le_bytes() {
         return None;
     }
     let plain =

@@ -73,12 +73,14 @@ pub struct Numbers {
     pub blocks_read: u64,
     /// Blocks that could not be read, or were damaged.
     pub reads_failed: u64,
+    /// Segments that are marked as damaged, and not deleted yet.
+    pub damaged_files: usize,
 }
 
 /// The segments and the cache of one member.
 pub struct Files {
     pub(crate) options: Options,
-    disk: Arc<dyn Disk>,
+    pub(crate) disk: Arc<dyn Disk>,
     pub(crate) shared: Arc<Shared>,
     queue: Mutex<Queue>,
     queued: Condvar,
@@ -156,7 +158,10 @@ impl Files {
     #[must_use]
     pub fn numbers(&self) -> Numbers {
         let file_bytes = self.known.lock().segments.values().flatten().map(|segment| segment.length()).sum();
+        let damaged_files =
+            self.known.lock().segments.values().flatten().filter(|it| it.is_damaged()).count();
         Numbers {
+            damaged_files,
             file_bytes,
             cached_bytes: self.shared.cache.bytes() as u64,
             unsealed_bytes: self.queue.lock().bytes,
@@ -321,7 +326,12 @@ impl Files {
             self.shared.cache.forget(*number);
             let name = segment::name(*number);
             let _freed_afterwards = self.disk.retire(&name);
-            self.disk.remove(&name).map_err(|error| within(&self.disk.path(&name), &error))?;
+            match self.disk.remove(&name) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(within(&self.disk.path(&name), &error));
+                }
+                _ => {}
+            }
         }
         Ok(doomed.len())
     }

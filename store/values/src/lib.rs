@@ -9,6 +9,7 @@
 //! - [`Files`]: the files and the cache of one member; sealing and deleting
 //! - [`Reader`]: reading, with or without waiting for the disk
 //! - `reclaim`: rewriting files that hold mostly compacted values; `table`: the list of runs in a snapshot
+//! - `repair`: the scrub, and replacing the runs of damaged files
 //! - `block`, `segment`: the format; `scratch`: nameless files for commands that have no data directory
 //!
 //! All access to a member's files goes through [`synod_wal::Disk`], so the simulator injects its faults here, too.
@@ -18,6 +19,7 @@ mod cache;
 mod files;
 mod reader;
 mod reclaim;
+mod repair;
 mod run;
 mod scratch;
 mod segment;
@@ -27,6 +29,7 @@ mod values;
 pub use files::{Files, Numbers, Options};
 pub use reader::{Place, Reader, Stored};
 pub use reclaim::Reclaimed;
+pub use repair::{DamagedRun, Rewritten};
 pub use table::Table;
 pub use values::Values;
 

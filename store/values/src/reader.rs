@@ -56,7 +56,7 @@ impl Stored {
             .and_then(|()| self.unpack(&stored).ok_or_else(|| damaged("it does not match its checksum")));
         plain.map_err(|error| {
             segment.shared.reads_failed.fetch_add(1, Relaxed);
-            within(&format!("{}: the block at offset {offset}", segment.path), &error)
+            within(&format!("{}: the block at offset {offset}", segment.path), &segment.failed(error))
         })
     }
 }
@@ -67,13 +67,14 @@ pub struct Reader {
     /// Bytes that [`Reader::try_read`] may still decompress.
     budget: usize,
     fills_cache: bool,
+    logs_failures: bool,
     /// Neighbouring revisions share a block.
     last: Option<(Key, Bytes)>,
 }
 
 impl Default for Reader {
     fn default() -> Reader {
-        Reader { budget: AT_ONCE_BYTES, fills_cache: true, last: None }
+        Reader { budget: AT_ONCE_BYTES, fills_cache: true, logs_failures: true, last: None }
     }
 }
 
@@ -82,6 +83,12 @@ impl Reader {
     #[must_use]
     pub fn passing() -> Reader {
         Reader { fills_cache: false, ..Reader::default() }
+    }
+
+    /// As [`Reader::passing`], for a file that is known to be damaged: failures are not logged.
+    #[must_use]
+    pub fn salvaging() -> Reader {
+        Reader { logs_failures: false, ..Reader::passing() }
     }
 
     /// The value, if neither the disk nor much work is needed: its block is in the cache, or in the system's.
@@ -115,7 +122,10 @@ impl Reader {
                 Ok(plain.slice_ref(value))
             }),
         };
-        value.inspect_err(|error| tracing::error!(%error, "cannot read a value"))
+        if let Some(error) = value.as_ref().err().filter(|_| self.logs_failures) {
+            tracing::error!(%error, "cannot read a value");
+        }
+        value
     }
 
     fn plain(&mut self, stored: &Stored) -> io::Result<Bytes> {

@@ -77,17 +77,8 @@ impl Values {
 
     /// Writes these values as new runs.
     fn rewrite(&self, files: &Files, revs: &[Rev]) -> io::Result<Vec<Arc<Run>>> {
-        let (mut runs, mut open, mut reader) = (Vec::new(), OpenRun::default(), Reader::passing());
-        let mut seal = |run: Option<Run>| {
-            let sealed = runs.len();
-            runs.extend(run.map(Arc::new));
-            files.write(&mut files.survivors.lock(), &runs[sealed..], false)
-        };
-        for rev in revs {
-            seal(open.push(*rev, &reader.read(&self.find(*rev))?, &files.options))?;
-        }
-        seal(open.close())?;
-        Ok(runs)
+        let mut reader = Reader::passing();
+        files.write_survivors(revs.iter().map(|rev| Ok((*rev, reader.read(&self.find(*rev))?))))
     }
 
     /// Takes over what was reclaimed in an earlier copy of this state; a result for any other state is ignored. Dropping
@@ -99,6 +90,27 @@ impl Values {
         {
             self.set_runs([after, later].concat());
         }
+    }
+}
+
+impl Files {
+    /// Writes values, whose revisions ascend, as new runs.
+    pub(crate) fn write_survivors(
+        &self,
+        values: impl Iterator<Item = io::Result<(Rev, bytes::Bytes)>>,
+    ) -> io::Result<Vec<Arc<Run>>> {
+        let (mut runs, mut open) = (Vec::new(), OpenRun::default());
+        let mut seal = |run: Option<Run>| {
+            let sealed = runs.len();
+            runs.extend(run.map(Arc::new));
+            self.write(&mut self.survivors.lock(), &runs[sealed..], false)
+        };
+        for value in values {
+            let (rev, value) = value?;
+            seal(open.push(rev, &value, &self.options))?;
+        }
+        seal(open.close())?;
+        Ok(runs)
     }
 }
 

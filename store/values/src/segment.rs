@@ -4,7 +4,7 @@
 //! A crash may leave anything after the last synced block, which nothing refers to.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::{fmt, io};
 
 use synod_wal::{Disk, DiskFile};
@@ -37,6 +37,7 @@ pub(crate) struct Segment {
     pub(crate) path: String,
     pub(crate) file: Box<dyn DiskFile>,
     pub(crate) length: AtomicU64,
+    is_damaged: AtomicBool,
     pub(crate) shared: Arc<Shared>,
 }
 
@@ -45,7 +46,7 @@ impl Segment {
     pub(crate) fn create(disk: &dyn Disk, number: u64, shared: Arc<Shared>) -> io::Result<Segment> {
         let path = disk.path(&name(number));
         let file = disk.create(&name(number)).map_err(|error| within(&path, &error))?;
-        Ok(Segment { number, path, file, length: AtomicU64::new(0), shared })
+        Ok(Segment { number, path, file, length: AtomicU64::new(0), is_damaged: false.into(), shared })
     }
 
     pub(crate) fn open(disk: &dyn Disk, number: u64, shared: Arc<Shared>) -> io::Result<Segment> {
@@ -59,7 +60,18 @@ impl Segment {
             }
         };
         let (length, file) = open().map_err(|error| within(&path, &error))?;
-        Ok(Segment { number, path, file, length: length.into(), shared })
+        Ok(Segment { number, path, file, length: length.into(), is_damaged: false.into(), shared })
+    }
+
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Relaxed)
+    }
+
+    /// Marks the segment for a repair, if this failure of a read is the file's fault.
+    pub(crate) fn failed(&self, error: io::Error) -> io::Error {
+        let is_damage = synod_core::repair::is_damage(&error) || synod_wal::is_media_error(&error);
+        self.is_damaged.fetch_or(is_damage, Relaxed);
+        error
     }
 
     pub(crate) fn length(&self) -> u64 {

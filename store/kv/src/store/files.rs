@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use synod_core::{Command, ReadJob, Wire};
-use synod_values::{Files, Reclaimed, Values};
+use synod_values::{Files, Reclaimed, Rewritten, Values};
 
 use super::Store;
 use crate::op::Op;
@@ -32,12 +32,7 @@ impl Reclaim {
     /// Rewrites the files that hold mostly compacted values, for [`Store::reclaimed`]. Waits for the disk.
     #[must_use]
     pub fn run(self) -> Reclaimed {
-        let View { arena, index, .. } = &self.0;
-        arena.values.reclaim(|| {
-            let versions = index.slots(index.first(), index.end()).flat_map(|(_, slot)| slot.versions());
-            let stubs = versions.map(|at| arena.record(at)).filter(|record| record.inline().is_none());
-            stubs.map(|record| (record.rev(), record.value_len()))
-        })
+        self.0.arena.values.reclaim(|| self.0.stubs().map(|(_, record)| (record.rev(), record.value_len())))
     }
 }
 
@@ -94,6 +89,17 @@ impl Store {
         if self.upkeep.stale_bytes >= STALE_BYTES_MIN.max(2 * written) {
             (self.upkeep.stale_bytes, self.upkeep.wants_snapshot) = (0, true);
         }
+    }
+
+    /// Its long values.
+    #[must_use]
+    pub fn values(&self) -> &Values {
+        &self.mvcc.view.arena.values
+    }
+
+    /// Takes the result of a [repair](crate::repair).
+    pub fn repaired(&mut self, rewritten: &Rewritten) {
+        self.mvcc.view.arena.values.swap(rewritten);
     }
 
     /// Reads every long value from the disk, and checks it.

@@ -68,6 +68,8 @@ const HONOURED: &[Flag] = honoured! {
     "quota-backend-bytes" = "0",
     /// Synod: memory for long values that were read or written last [default: 32 MiB, at most 1/16 of the container's limit]
     "value-cache-bytes" = "",
+    /// Synod: how fast the scrub reads this member's files to find damage; 0 turns it off [default: 8 MiB]
+    "scrub-bytes-per-second" = "",
     /// Maximum number of operations in a transaction
     "max-txn-ops" = "128",
     /// Maximum size of a request, in bytes

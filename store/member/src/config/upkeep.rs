@@ -12,6 +12,8 @@ use crate::memory;
 const BYTES_MAX: i64 = 1 << 62;
 /// The quota behind `--quota-backend-bytes=0`.
 const QUOTA_DEFAULT: u64 = 2 << 30;
+/// The default of `--scrub-bytes-per-second`.
+const SCRUB_DEFAULT: u64 = 8 << 20;
 /// By default the cache takes at most this part of a container's memory.
 const CACHE_SHARE: u64 = 16;
 
@@ -22,6 +24,8 @@ pub struct Upkeep {
     pub quota_bytes: Option<u64>,
     /// The size of the cache of long values.
     pub cache_bytes: usize,
+    /// The rate of the scrub; zero for none.
+    pub scrub_bytes_per_second: u64,
     /// Automatic compaction.
     pub compaction: AutoCompaction,
     /// When members compare their data.
@@ -76,7 +80,17 @@ impl Upkeep {
             _ => values.integer("value-cache-bytes", 0, BYTES_MAX)?.unsigned_abs(),
         };
         let cache_bytes = usize::try_from(cache_bytes).unwrap_or(usize::MAX);
-        Ok(Upkeep { quota_bytes, cache_bytes, compaction: auto_compaction(values)?, corruption })
+        let scrub_bytes_per_second = match values.get("scrub-bytes-per-second") {
+            "" => SCRUB_DEFAULT,
+            _ => values.integer("scrub-bytes-per-second", 0, BYTES_MAX)?.unsigned_abs(),
+        };
+        Ok(Upkeep {
+            quota_bytes,
+            cache_bytes,
+            scrub_bytes_per_second,
+            compaction: auto_compaction(values)?,
+            corruption,
+        })
     }
 }
 

@@ -14,9 +14,11 @@ pub(crate) mod machine;
 mod numbers;
 mod payloads;
 mod peer_port;
+pub(crate) mod scrub;
 pub(crate) mod service;
 pub(crate) mod shared;
 pub(crate) mod space;
+pub(crate) mod value_repair;
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
@@ -64,6 +66,7 @@ impl Handle {
             founders,
             stopping: watch::Sender::new(false),
             scrubbed: watch::Sender::new(0),
+            findings: scrub::Findings::default(),
             wakers: Arc::default(),
             signer: OnceLock::new(),
             backup: OnceLock::new(),
@@ -287,6 +290,7 @@ impl Backend for Handle {
 
     fn write_metrics(&self, page: &mut Page) {
         numbers::write(&self.0, page);
+        scrub::write_metrics(&self.0, page);
         backup::write_metrics(&self.0, page);
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use bytes::Bytes;
 use synod::engine::{Job, KnownPeers, Service};
 use synod_core::{NodeId, Time};
 use synod_front::backend::Waiter;
@@ -11,6 +12,7 @@ use synod_front::background;
 use synod_front::outcome::Outcome;
 use synod_net::Address;
 use synod_replica::Piece;
+use tokio::sync::mpsc;
 
 use super::decoding::Decoding;
 use super::machine::SharedMachine;
@@ -27,6 +29,8 @@ pub(crate) struct StoreService {
     wake_at: Time,
     /// Set if peers' snapshots are decoded while they arrive.
     decoding: Option<Decoding>,
+    /// Takes peers' messages about damaged values.
+    repairs: mpsc::Sender<(NodeId, Bytes)>,
 }
 
 /// What the identity file knows of the peers.
@@ -43,8 +47,9 @@ impl StoreService {
         shared: Arc<Shared>,
         membership: Membership,
         decoding: Option<Decoding>,
+        repairs: mpsc::Sender<(NodeId, Bytes)>,
     ) -> StoreService {
-        StoreService { shared, membership, wake_at: Time::ZERO, decoding }
+        StoreService { shared, membership, wake_at: Time::ZERO, decoding, repairs }
     }
 }
 
@@ -79,6 +84,11 @@ impl Service for StoreService {
         self.membership.levels.clone_from(&peers.levels);
         let membership = self.membership.clone();
         Some(Box::new(move || membership.save().map_err(std::io::Error::other)))
+    }
+
+    fn received(&mut self, from: NodeId, message: Bytes) {
+        // The peer asks again.
+        let _ = self.repairs.try_send((from, message));
     }
 
     fn arriving(&mut self, piece: &Piece) -> Option<Job> {

@@ -25,6 +25,7 @@ pub(crate) struct Shared {
     pub(crate) stopping: watch::Sender<bool>,
     /// The last compaction whose memory has been freed.
     pub(crate) scrubbed: watch::Sender<i64>,
+    pub(crate) findings: super::scrub::Findings,
     pub(crate) wakers: Arc<WatchWakers>,
     /// Set once, for a protocol with keys.
     pub(crate) signer: OnceLock<Arc<WitnessSigner>>,

@@ -41,6 +41,10 @@ impl Drop for Sealer {
 
 /// Reclaims the space of compacted values, deletes the files that no snapshot needs any more, and returns free memory.
 pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decoding) {
+    // Until a damaged snapshot is replaced, nobody knows which files it names.
+    if !node.opened().await {
+        return;
+    }
     loop {
         tokio::time::sleep(EVERY).await;
         let reclaim = node.store().write().take_reclaim();
