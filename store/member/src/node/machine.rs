@@ -1,7 +1,7 @@
 //! The store as the node's state machine, behind a lock that it shares with the services.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
 use synod_core::{
@@ -20,6 +20,8 @@ use super::decoding::Decoding;
 pub(crate) struct SharedMachine {
     pub(crate) store: SharedStore,
     pub(crate) decoding: Decoding,
+    /// Set with `--backup-url`.
+    pub(crate) journal: OnceLock<Arc<synod_backup::Journal>>,
 }
 
 impl SharedMachine {
@@ -31,7 +33,7 @@ impl SharedMachine {
         };
         store.put_off_reads();
         store.keep_values_in(files);
-        SharedMachine { store: Arc::new(RwLock::new(store)), decoding }
+        SharedMachine { store: Arc::new(RwLock::new(store)), decoding, journal: OnceLock::new() }
     }
 }
 
@@ -48,7 +50,10 @@ impl Machine for SharedMachine {
     }
 
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
-        self.store.write().apply(at, command, audience)
+        match self.journal.get() {
+            Some(journal) => journal.apply(&mut self.store.write(), at, command, audience),
+            None => self.store.write().apply(at, command, audience),
+        }
     }
 
     fn is_unknown(reply: &Reply) -> bool {
@@ -66,7 +71,11 @@ impl Machine for SharedMachine {
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
         let files = self.store.read().files().cloned();
         let state = self.decoding.take(source).map_or_else(|| State::read(source, files.as_ref()), Ok)?;
-        self.store.write().become_state(state)
+        self.store.write().become_state(state)?;
+        if let Some(journal) = self.journal.get() {
+            journal.restart(&self.store.read());
+        }
+        Ok(())
     }
 
     fn for_peer(&self, snapshot: &SnapshotRef) -> io::Result<SnapshotRef> {
