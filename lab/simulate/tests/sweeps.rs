@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_sim::disk::Call;
 use synod_sim::family::Family;
 use synod_sim::faults::FaultSet;
-use synod_sim::swarm::{RunOptions, draw};
+use synod_sim::swarm::RunOptions;
 use synod_sim::sweep::GoOn;
 use synod_sim::trace::Recorder;
 use synod_simulate::store;
@@ -96,8 +96,7 @@ fn what_broke_once_stays_whole() {
 fn wiped_members_replace_themselves() {
     fn admitted<F: Family>() -> u64 {
         let options = wishes("wipe,kill,partition,snapshots", 10);
-        let replaces =
-            |seed: &u64| draw::<F, store::StoreSubject>(*seed, &options).is_ok_and(|it| it.replaces_wiped());
+        let replaces = |seed: &u64| store::draw::<F>(*seed, &options).is_ok_and(|it| it.replaces_wiped());
         let run = |seed| {
             let outcome = store::run::<F>(seed, &options, Recorder::default()).expect("it runs");
             assert!(outcome.violation.is_none(), "{} seed {seed}: {:?}", F::NAME, outcome.violation);
