@@ -212,7 +212,7 @@ impl Outline {
         self.configurations.retain(|(at, _)| !(first..=last).contains(at));
     }
 
-    /// Whether a correct replica could have it. Checked for everything that comes from a peer or a disk.
+    /// Whether a correct replica could have it. Checked for everything that comes from a peer.
     #[must_use]
     pub fn is_sound(&self, layout: Layout) -> bool {
         let mut before = (self.base.epoch, self.base.at);

@@ -11,6 +11,8 @@
 
 mod inference;
 mod message;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
