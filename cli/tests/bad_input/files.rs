@@ -116,9 +116,9 @@ fn places(name: &str, content: &[u8]) -> Vec<usize> {
     places
 }
 
-/// Whether a start does not need a file: `applied` repeats what the log contains, and `identity` has a copy.
+/// Whether a start does not need a file: `applied` and `outline` repeat the log, and `identity` has a copy.
 fn is_dispensable(file: &str) -> bool {
-    file == "lock" || file.starts_with("identity") || file == "applied" || file.ends_with(".tmp")
+    ["lock", "applied", "outline", "identity", "identity.copy"].contains(&file) || file.ends_with(".tmp")
 }
 
 /// A file truncated at any offset causes an error with its name, unless the removed part was empty.

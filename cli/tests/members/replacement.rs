@@ -114,14 +114,15 @@ fn strangers_and_doubles_are_refused() {
             cluster.members[other].run_to_the_end(&format!("--initial-cluster-token={token}"));
         assert!(!status.success() && said.contains(why), "{said}");
     }
-    let mut flags = cluster.members[2].flags().to_vec();
+    let leader = cluster.await_leader();
+    let mut flags = cluster.members[leader].flags().to_vec();
     flags.retain(|flag| !flag.starts_with("--data-dir") && !flag.starts_with("--listen"));
     cluster.members[other].add_flags(&flags);
     cluster.members[other].start();
     says(&cluster.members[other], "is still alive");
-    cluster.members[2].kill();
+    cluster.members[leader].kill();
     says(&cluster.members[other], "the leader cannot reach this process");
-    assert_eq!(list(&cluster, 0), before);
+    assert_eq!(list(&cluster, (leader + 1) % 3), before);
 }
 
 /// A learner is promoted without a request. The founder of the grown cluster, whose flags list only itself, finds it.

@@ -73,7 +73,8 @@ pub(super) async fn arrive(
         let asked: Vec<_> = known.union(&lobby.callers()).cloned().collect();
         let has_listened = since.elapsed() >= LISTEN_FIRST;
         let mut survey = Survey::take(&asked, security).await;
-        survey.0.retain(|(address, _)| !process.urls.contains(address));
+        // A member at this process's own address counts: it may be the leader.
+        survey.0.retain(|(at, answer)| !process.urls.contains(at) || matches!(answer, Answer::Member(_)));
         let reports: Vec<_> = survey.0.iter().map(|(_, answer)| process.report(answer)).collect();
         if has_listened || reports.contains(&PeerReport::HasRun) {
             match process.advance(&survey, &reports).await? {
