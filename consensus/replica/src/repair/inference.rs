@@ -65,10 +65,13 @@ impl Repair {
             return Err(format!("it needs an answer from every voter; start or remove {silent}"));
         }
         let is_witness = |id: &NodeId| is_recent(id) && self.peers[id].inventory.is_complete;
-        // Half of the voters meet every quorum, unless this replica has removed one and forgotten even that.
+        // Half of the voters meet every quorum, unless this replica has removed one. Its outline or its list of
+        // peers would show that.
         let is_covered = |members: &&Members| {
+            let has_removed_none =
+                self.outline.life > 0 || members.voters.iter().all(|id| self.remembered.contains(id));
             joint_vote(members, |id| Some(is_witness(&id))) == Outcome::Won
-                || self.outline.life > 0 && joint_vote(members, |id| Some(!is_witness(&id))) == Outcome::Lost
+                || has_removed_none && joint_vote(members, |id| Some(!is_witness(&id))) == Outcome::Lost
         };
         let witnesses: Vec<NodeId> = self.peers.keys().copied().filter(is_witness).collect();
         if witnesses.is_empty() || !is_hasty && !configurations.iter().all(is_covered) {

@@ -80,6 +80,8 @@ pub(crate) struct Repair {
     /// A peer's snapshot, until an inventory shows the epoch that it is from.
     arrived: Option<(NodeId, SnapshotRef, Base)>,
     peers: BTreeMap<NodeId, Peer>,
+    /// The members whose addresses the replica had stored. It deletes those of removed ones.
+    remembered: Vec<NodeId>,
     /// Added to the numbers of rounds, so that answers to an earlier incarnation match none.
     salt: u64,
     round: u64,
@@ -124,6 +126,7 @@ impl Repair {
             state_min: remains.state_min,
             arrived: None,
             peers: BTreeMap::new(),
+            remembered: Vec::new(),
             salt,
             round: 0,
             progress: 0,
@@ -150,6 +153,9 @@ impl Repair {
 
     /// Begins the next round: asks every peer that it knows of.
     pub(crate) fn begin_round(&mut self, known: &[NodeId]) {
+        if self.round == 0 {
+            self.remembered = known.to_vec();
+        }
         self.round += 1;
         let members = self.configurations().into_iter().flat_map(Members::all);
         let peers: BTreeSet<NodeId> =

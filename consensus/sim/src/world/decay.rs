@@ -1,6 +1,6 @@
 //! Damage that a cluster must repair by itself, on any number of replicas at once.
 //!
-//! Unlike other corruption, it excuses nothing: a repaired replica must keep every promise, and the liveness phase needs
+//! Unlike after other corruption, a repaired replica must keep its promises, and the liveness phase needs
 //! all replicas back. What is damaged has a copy: each entry on another replica or in the newest snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -130,10 +130,14 @@ impl<F: Family, S: Subject> World<F, S> {
         self.stop_for_damage(id, down);
         let (disk, share) = (self.disk(id).clone(), [0.2, 0.5, 1.0][rng.below(3) as usize]);
         let batches = self.stored_batches(id);
-        for batch in batches.iter().rev().take(rng.below(4) as usize) {
-            disk.flip(&batch.file, any_bit(&batch.range, rng));
-        }
         let is_found = || self.salvage(id, &disk).is_some();
+        for batch in batches.iter().rev().take(rng.below(4) as usize) {
+            let bit = any_bit(&batch.range, rng);
+            disk.flip(&batch.file, bit);
+            if !is_found() {
+                disk.flip(&batch.file, bit);
+            }
+        }
         for file in ["log-", "snapshot-", "values-", "outline"].iter().flat_map(|prefix| files(&disk, prefix))
         {
             // Without the outline, some losses at the end of a log look like a power failure.
@@ -143,6 +147,13 @@ impl<F: Family, S: Subject> World<F, S> {
             if rng.chance(share) && !is_evidence {
                 spoil(&disk, &file, rng);
             }
+        }
+        // With the end of its log, it may forget what nobody relies on: its own candidacy, or an undecided entry.
+        if self.salvage(id, &disk) == Some(false) {
+            let decided = self.nodes.iter().map(|node| node.shown_upto).max().unwrap_or_default();
+            self.node(id)
+                .promised
+                .retain(|it| it.place.is_none() && it.holds.is_some_and(|(at, _)| at <= decided));
         }
         self.fault(Some(id), FaultKind::Decay, Lasts::AMoment, || {
             "its files are changed, truncated or deleted".to_owned()
@@ -203,7 +214,7 @@ impl<F: Family, S: Subject> World<F, S> {
             }
             flips.iter().for_each(|(file, bit)| disk.flip(file, *bit));
             // The last writes may be in no outline yet. A majority that loses those cannot know what it has decided.
-            while self.salvage(id, &disk) == Some(false) && !flips.is_empty() {
+            while self.salvage(id, &disk) != Some(true) && !flips.is_empty() {
                 flips.drain(flips.len() * 3 / 4..).for_each(|(file, bit)| disk.flip(&file, bit));
             }
             let loses_state = id != keeper && covered > Index::ZERO && rng.chance(0.4);

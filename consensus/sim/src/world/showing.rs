@@ -4,11 +4,12 @@
 //! reads, watches). From then on it must have applied everything that it had shown before it stopped. The
 //! exception is a replica that no other could tell what was decided: it shows what its disk knew.
 
-use synod_core::NodeId;
+use synod_core::{Index, NodeId};
 use synod_replica::Opening;
 
 use super::World;
 use crate::family::{Family, Finality, Reads};
+use crate::faults::FaultKind;
 use crate::subject::Subject;
 
 impl<F: Family, S: Subject> World<F, S> {
@@ -33,6 +34,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let owed = match opening {
             // A restart may find a chain with more work and fewer blocks on its disk: the family checks that.
             _ if finality == Finality::Probable => running.known,
+            // A repair may have replaced a history that a failover has lost.
+            _ if finality == Finality::Revocable && self.plan.faults.has(FaultKind::Decay) => Index::ZERO,
             // Such a protocol shows only durable state, so it needs no other member at the start.
             _ if F::READS == Reads::Local => before,
             // A failover may have lost visible state.

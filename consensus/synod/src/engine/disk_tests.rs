@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use synod_wal::{Fate, Fault, Identity, LogOptions, MemoryDisk, OperationKind};
+use synod_wal::{Fate, Fault, Identity, Log, LogOptions, MemoryDisk, OperationKind};
 
 use super::*;
 
