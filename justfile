@@ -115,8 +115,8 @@ sweep protocol="raft" seeds="1000":
 
 # Damages files in the simulator and on real members, and prints the figures of docs/repair.md; `seeds` is for each protocol.
 repair seeds="3400":
-    SYNOD_SEEDS={{seeds}} cargo test --release -p synod-simulate --test repair -- --include-ignored --nocapture
     cargo test --release -p synod-cli --test members repair:: -- --nocapture
+    SYNOD_SEEDS={{seeds}} cargo test --release -p synod-simulate --test repair -- --include-ignored --nocapture
 
 # How fast simulated time runs on one core (docs/figures/).
 bench-sim:
