@@ -61,33 +61,13 @@ _release commit:
     git archive {{commit}} | tar -x -C "$source"
     cargo install --locked --path "$(find "$source" -maxdepth 2 -type d -name cli)" --root $root
 
-# The seam in one thread: commands a second through three replicas.
-bench-seam:
-    cargo run --release -p synod-replica --example seam
-
 # Commands a second through three processes with synced logs: the synod crate beside openraft.
 bench-library *args:
     cargo run --release --manifest-path bench/library/Cargo.toml --target-dir target -- {{args}}
 
-# One million keys on one member: memory, restart, a large range (docs/figures/).
-million:
-    cargo test --release -p synod-cli --test million -- --ignored --nocapture
-
-# Three members at half, all and twice of what they can do: goodput and latency (docs/figures/).
-overload:
-    cargo test --release -p synod-cli --test overload -- --ignored --nocapture
-
 # Messages, bytes and syncs for each decision, for every protocol.
 messages:
     cargo run --release -- simulate messages
-
-# The store alone: applying, reading, freezing, memory (docs/figures/).
-bench-store:
-    cargo run --release -p synod-kv --example measure
-
-# The log alone: records and syncs a second (docs/figures/).
-bench-log:
-    cargo run --release -p synod-wal --example append
 
 # Every bit of a log flipped, one at a time; and in living clusters, one for each outcome (docs/figures/).
 rot:
@@ -189,20 +169,9 @@ headlines etcd: (_release "c7cbf02")
 huge etcd:
     cargo run --release -- bench compare --etcd {{etcd}} --only huge --rounds 1 --json target/huge.json
 
-# All tables with peers, measured and written into docs/figures/; further programs as for `stores`. Needs perf, and 45 minutes.
-figures etcd *programs: (compare etcd "-- --seconds 2") (huge etcd) (stores "--seconds 2 --etcd" etcd programs) (stages "--seconds 5 --etcd" etcd)
+# All tables with peers, measured and written into docs/figures/; further programs as for `stores`. Takes 40 minutes.
+figures etcd *programs: (compare etcd "-- --seconds 2") (huge etcd) (stores "--seconds 2 --etcd" etcd programs)
     cargo xtask figures
-
-# A put's processor time by stage, from a profile, beside the limits (docs/figures/). Needs perf.
-stages *flags:
-    cargo build --release
-    cargo build --release -p synod-load --example bare
-    bench/stages {{flags}} | tee target/stages.md
-
-# An hour's load with snapshots and compactions: does anything grow with time? `just soak --minutes 60`.
-soak *flags:
-    cargo build --release
-    bench/soak {{flags}} | tee target/soak.md
 
 # Side by side with other stores, as far as their programs are there: `just stores --redis /usr/bin/redis-server --nats nats-server --zookeeper LIB`.
 stores *programs:

@@ -12,7 +12,7 @@ use serde_json::Value;
 const PAGES: &str = "docs/figures";
 
 /// The measurements that write a table, by the names of their recipes and parts.
-const TABLES: [&str; 5] = ["family", "stores", "stages", "soak", "checker"];
+const TABLES: [&str; 3] = ["family", "stores", "checker"];
 
 /// The runs of `bench/compare`, by the names of their files and parts.
 const COMPARISONS: [&str; 2] = ["compare", "huge"];
