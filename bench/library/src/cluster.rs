@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::Library;
+use crate::library::Library;
 
 /// How long an election, or a member's answer after the load, may take.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod counter;
+mod library;
 mod member;
 mod openraft_side;
 mod synod_side;
@@ -12,9 +13,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use clap::{Parser, Subcommand, ValueEnum, value_parser};
+use clap::{Parser, Subcommand, value_parser};
 
 use crate::cluster::Settings;
+use crate::library::Library;
 
 /// Measures commands per second through three processes with synced logs, for synod and for openraft.
 #[derive(Parser)]
@@ -38,22 +40,7 @@ struct Args {
 #[derive(Subcommand)]
 enum Role {
     #[command(hide = true)]
-    Member(member::Args),
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum Library {
-    Synod,
-    Openraft,
-}
-
-impl Library {
-    fn name(self) -> &'static str {
-        match self {
-            Library::Synod => "synod",
-            Library::Openraft => "openraft",
-        }
-    }
+    Member(library::Args),
 }
 
 /// The duration of a trial of one setting.

@@ -8,7 +8,6 @@
 //! | `load IN_FLIGHT MILLISECONDS` | the expected count and checksum; the commands and nanoseconds after the warm-up |
 //! | `counter` | this member's count and checksum |
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -17,41 +16,14 @@ use anyhow::{Result, bail};
 use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 
-use crate::Library;
 use crate::counter::{Add, Counter};
+use crate::library::{Args, Library, Member};
 use crate::openraft_side::OpenraftMember;
 use crate::synod_side::SynodMember;
 
 /// Concurrent tasks. Each submits its share of the proposals in flight, waits for all replies, and repeats.
 const TASKS: usize = 8;
 const WARM_UP: Duration = Duration::from_millis(500);
-
-#[derive(clap::Args)]
-pub struct Args {
-    library: Library,
-    pub id: u64,
-    threads: usize,
-    pub dir: PathBuf,
-    /// The ports of members 1, 2 and 3.
-    #[arg(value_delimiter = ',')]
-    ports: Vec<u16>,
-}
-
-impl Args {
-    /// The id and address of each member.
-    pub fn members(&self) -> impl Iterator<Item = (u64, String)> {
-        (1..).zip(self.ports.iter().map(|port| format!("127.0.0.1:{port}")))
-    }
-}
-
-/// What the benchmark needs from a library.
-pub trait Member: Send + Sync + Sized + 'static {
-    async fn start(args: &Args) -> Result<Self>;
-    async fn leader(&self) -> Option<u64>;
-    /// Submits each command as a proposal of its own, and waits for all replies.
-    fn propose_all(&self, commands: Vec<Add>) -> impl Future<Output = Result<()>> + Send;
-    async fn counter(&self) -> Result<Counter>;
-}
 
 pub fn run(args: &Args) -> Result<()> {
     let runtime = match args.threads {

@@ -4,7 +4,7 @@ use anyhow::Result;
 use synod::{BoxError, Config, Node, StateMachine};
 
 use crate::counter::{Add, Counter};
-use crate::member::{Args, Member};
+use crate::library::{Args, Member};
 
 impl StateMachine for Counter {
     type Command = Add;

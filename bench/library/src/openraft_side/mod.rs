@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use self::log::FileLog;
 use self::machine::Machine;
 use crate::counter::{Add, Counter};
-use crate::member::{Args, Member};
+use crate::library::{Args, Member};
 
 openraft::declare_raft_types!(pub Types: D = Add, R = u64);
 
