@@ -1,0 +1,47 @@
+//! A slow or hanging disk for an unchanged process: `strace` attaches to it, and delays its syncs.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+
+use crate::process::{Process, log_tail};
+use crate::wait::wait_for;
+
+const SYNCS: &str = "fsync,fdatasync";
+
+/// Delays each sync of a process. Dropping it ends the fault, also for a sync that is waiting.
+pub struct SlowDisk {
+    _tracer: Process,
+}
+
+impl SlowDisk {
+    /// Returns when the fault is in effect. `strace` writes its errors to `log`.
+    pub(crate) fn attach(pid: u32, delay: Duration, log: &Path) -> Result<SlowDisk> {
+        let mut strace = Command::new("strace");
+        strace
+            .args(["-f", "-qq", "--output=/dev/null"])
+            .arg(format!("--attach={pid}"))
+            .arg(format!("--trace={SYNCS}"))
+            .arg(format!("--inject={SYNCS}:delay_enter={}us", delay.as_micros()));
+        let mut tracer = Process::spawn_logged(&mut strace, log)?;
+        wait_for("strace to attach", || (is_traced(pid) || tracer.exit_status().is_some()).then_some(()))?;
+        ensure!(
+            tracer.exit_status().is_none(),
+            "strace cannot attach (see kernel.yama.ptrace_scope): {}",
+            log_tail(log, 5)
+        );
+        Ok(SlowDisk { _tracer: tracer })
+    }
+}
+
+/// Whether every thread of a process has a tracer.
+fn is_traced(pid: u32) -> bool {
+    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return false };
+    threads.flatten().all(|thread| {
+        let status = fs::read_to_string(thread.path().join("status")).unwrap_or_default();
+        !status.contains("TracerPid:\t0\n")
+    })
+}
