@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`listener`] | connections: HTTP/2 or HTTP/1.1, with their limits |
 //! | [`tls`] | TLS for those connections |
+//! | `http1_fallback` | HTTP/1 while the system clock is before 1970 or after 9999 |
 //! | `http2` | an HTTP/2 connection and its streams |
 //! | [`http`] | routes: gRPC, the JSON gateway, health and metrics pages |
 //! | [`grpc`] | gRPC's framing and metadata |
@@ -28,6 +29,7 @@ pub mod convert;
 pub mod fuzzing;
 pub mod grpc;
 pub mod http;
+mod http1_fallback;
 mod http2;
 pub mod listener;
 pub mod metrics;

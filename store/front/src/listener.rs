@@ -8,7 +8,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::{HeaderValue, header};
@@ -28,7 +28,8 @@ use tokio_util::either::Either;
 use crate::backend::Backend;
 use crate::call::admission::Client;
 use crate::call::stream::poll_once;
-use crate::http::{Front, Scope, route};
+use crate::http::{Front, Scope, date, route};
+use crate::http1_fallback;
 use crate::tls::{self, PlainText, Stream};
 
 /// The pause after a failed `accept`: usually the process is out of file descriptors, and a retry at once would spin.
@@ -176,7 +177,7 @@ async fn serve_stream<B: Backend, S: Stream>(
         Ok(Ok(false)) if is_other_protocol(&said) => return,
         Ok(Ok(false)) => {
             tls::log_refused_tls(&said, peer);
-            serve_http1(front, Begun { said: said.into(), stream }, stopping).await
+            serve_http1(front, PrefixedStream { said: said.into(), stream }, stopping).await
         }
     };
     if let Err(error) = outcome {
@@ -216,12 +217,24 @@ fn is_other_protocol(said: &[u8]) -> bool {
 
 async fn serve_http1<B: Backend>(
     front: &Arc<Front<B>>,
-    stream: Begun<impl Stream>,
+    stream: PrefixedStream<impl Stream>,
     mut stopping: watch::Receiver<bool>,
 ) -> Result<(), String> {
     #[cfg(target_os = "linux")]
     if let Some(socket) = stream.stream.tcp() {
         let _ = SockRef::from(socket).set_tcp_user_timeout(Some(UNTAKEN));
+    }
+    // hyper reads the clock in its first poll. A clock that is set back later does no harm.
+    if date(SystemTime::now()).is_none() {
+        let drained = async {
+            last_word(&mut stopping).await;
+            tokio::time::sleep(front.limits.drain).await;
+        };
+        return tokio::select! {
+            // Boxed, so that other connections do not pay for its size.
+            ended = Box::pin(http1_fallback::serve(front, stream)) => ended.map_err(|error| error.to_string()),
+            () = drained => Ok(()),
+        };
     }
     let (front_of_requests, closing) = (front.clone(), stopping.clone());
     let service = service_fn(move |request| {
@@ -251,12 +264,12 @@ async fn serve_http1<B: Backend>(
 }
 
 /// An HTTP/1 stream whose first bytes were read already.
-struct Begun<S> {
+struct PrefixedStream<S> {
     said: Bytes,
     stream: S,
 }
 
-impl<S: Stream> AsyncRead for Begun<S> {
+impl<S: Stream> AsyncRead for PrefixedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -276,7 +289,7 @@ impl<S: Stream> AsyncRead for Begun<S> {
     }
 }
 
-impl<S: Stream> AsyncWrite for Begun<S> {
+impl<S: Stream> AsyncWrite for PrefixedStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -96,7 +96,7 @@ pub(crate) async fn route<B: Backend>(front: &Front<B>, request: Request<impl Up
 
 /// The Date header. `None` for a clock outside the years 1970 to 9999, where hyper's own `Date` panics; that one is
 /// therefore off.
-fn date(now: SystemTime) -> Option<HeaderValue> {
+pub(crate) fn date(now: SystemTime) -> Option<HeaderValue> {
     /// The last second of the year 9999, the latest date in HTTP.
     const SECONDS_MAX: u64 = 253_402_300_799;
     let since = now.duration_since(UNIX_EPOCH).ok()?;
