@@ -134,7 +134,7 @@ pub trait Family: Sized + 'static {
     }
 
     /// Role and term, if they are cheap to get.
-    fn standing(protocol: &Self::Protocol) -> (Role, u64) {
+    fn role_and_term(protocol: &Self::Protocol) -> (Role, u64) {
         let status = protocol.status();
         (status.role, status.term)
     }

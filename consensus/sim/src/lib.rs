@@ -24,7 +24,6 @@
 pub mod byzantine;
 pub mod client;
 pub mod diagram;
-pub mod disk;
 pub mod endurance;
 pub mod families;
 pub mod family;
@@ -36,6 +35,8 @@ pub mod network;
 pub mod oracle;
 pub mod packet;
 pub mod partition;
+mod plan;
+mod record;
 pub mod report;
 mod schedule;
 pub mod script;
@@ -48,4 +49,5 @@ mod tally;
 pub mod trace;
 pub mod world;
 
+pub use synod_wal::sim_disk as disk;
 pub use tally::Tally;

@@ -3,18 +3,8 @@
 
 use std::marker::PhantomData;
 
+pub use crate::subject::Mutant;
 use crate::subject::Subject;
-
-/// Our own code with one rule left out.
-#[derive(Clone, Copy, Debug)]
-pub struct Mutant {
-    /// The protocol, or another layer.
-    pub part: &'static str,
-    /// The value of the option `mutant`.
-    pub name: &'static str,
-    /// A one-line description.
-    pub story: &'static str,
-}
 
 /// All mutants; none in an ordinary build.
 #[must_use]

@@ -69,7 +69,7 @@ impl Rates {
 
 /// The fate of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum PacketOutcome {
     /// It is lost.
     Lost,
     /// It arrives.
@@ -164,7 +164,7 @@ impl Network {
     }
 
     /// Removes all cuts and clogs.
-    pub fn mend_all(&mut self) {
+    pub fn heal_all(&mut self) {
         for link in self.links.iter_mut().flatten() {
             (link.cuts, link.clogged_until) = (0, Time::ZERO);
         }
@@ -184,10 +184,10 @@ impl Network {
     }
 
     /// Draws the fate of a packet that is sent now.
-    pub fn fate(&mut self, now: Time, from: NodeId, to: NodeId, load: Load) -> Fate {
+    pub fn fate(&mut self, now: Time, from: NodeId, to: NodeId, load: Load) -> PacketOutcome {
         let rates = self.rates;
         if self.link(from, to).cuts > 0 || rates.loss > 0.0 && self.rng.chance(rates.loss) {
-            return Fate::Lost;
+            return PacketOutcome::Lost;
         }
         let delay = rates.delay(&mut self.rng);
         let link = self.link(from, to);
@@ -195,7 +195,7 @@ impl Network {
         let mut leaves = now;
         if !load.takes.is_zero() {
             if lane.free_at > now + load.takes * QUEUED_PACKETS {
-                return Fate::Lost;
+                return PacketOutcome::Lost;
             }
             lane.free_at = lane.free_at.max(now) + load.takes;
             leaves = lane.free_at;
@@ -214,7 +214,7 @@ impl Network {
         } else {
             Form::Value
         };
-        Fate::Arrives { at, again, form }
+        PacketOutcome::Arrives { at, again, form }
     }
 
     /// A random number from the network's generator, for flipping bits.

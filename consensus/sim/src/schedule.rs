@@ -7,7 +7,7 @@ use synod_core::{Rng, Time};
 use crate::disk::{Call, Damage, Effect, Loss, Trap};
 use crate::faults::{Cue, Fault, FaultKind, Packets, Planned, Side, Target, Until};
 use crate::partition::Shape;
-use crate::swarm::Plan;
+use crate::plan::Plan;
 
 /// Draws the times of the faults: each kind at its own rate, over the whole safety phase.
 pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {

@@ -12,13 +12,12 @@ use bytes::Bytes;
 use synod_core::{CommandId, Machine, NodeId, Rng, Time};
 pub use synod_wal::Disk;
 
-use crate::client::Record;
 use crate::family::{Consistency, Family};
 use crate::machine::Auditable;
-use crate::mutants::Mutant;
 use crate::oracle::Judged;
 use crate::oracle::ledger::Broken;
-use crate::world::PlanOf;
+use crate::plan::PlanOf;
+use crate::record::Record;
 
 /// The reply of a subject's state machine.
 pub type ReplyOf<S> = <<S as Subject>::Machine as Machine>::Reply;
@@ -123,6 +122,17 @@ pub trait Subject: Sized + 'static {
 
     /// Activates the mutant of this name on this thread, and deactivates all others.
     fn activate_mutant(_name: Option<&str>) {}
+}
+
+/// Our own code with one rule left out.
+#[derive(Clone, Copy, Debug)]
+pub struct Mutant {
+    /// The protocol, or another layer.
+    pub part: &'static str,
+    /// The value of the option `mutant`.
+    pub name: &'static str,
+    /// A one-line description.
+    pub story: &'static str,
 }
 
 /// The start of a replica.

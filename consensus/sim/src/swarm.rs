@@ -15,11 +15,9 @@ use crate::family::{Clocks, Family, Finality};
 use crate::faults::{Cue, FaultKind, FaultSet, Planned};
 use crate::mutants;
 use crate::network::{LinkOrder, Rates};
+pub use crate::plan::{Changes, Plan, PlanOf, WORKLOADS};
 use crate::schedule::{fault, schedule};
 use crate::subject::Subject;
-
-/// The number of request mixes that a seed draws from.
-pub const WORKLOADS: usize = 5;
 
 /// The options of a run.
 #[derive(Clone, Debug)]
@@ -49,101 +47,6 @@ impl Default for RunOptions {
             liars: None,
         }
     }
-}
-
-/// Everything that is decided before the first event.
-#[derive(Clone, Debug)]
-pub struct Plan<O> {
-    /// The initial number of replicas.
-    pub nodes: u64,
-    /// The protocol's options.
-    pub options: O,
-    /// The longest election timeout under these options.
-    pub election: Duration,
-    /// The longest time in which a healthy core replies.
-    pub answer: Duration,
-    /// The kinds of faults that this seed drew.
-    pub faults: FaultSet,
-    /// The network in the safety phase.
-    pub rates: Rates,
-    /// The network of the core in the liveness phase.
-    pub calm: Rates,
-    /// The shortest and longest time of a write with its sync.
-    pub disk: (Duration, Duration),
-    /// The clock drift, in parts per million.
-    pub drift_ppm: u32,
-    /// Deliveries between two snapshots.
-    pub snapshot_every: u64,
-    /// The number of commands that one flush may apply.
-    pub applies_max: usize,
-    /// The number of clients.
-    pub clients: usize,
-    /// The number of watchers.
-    pub watchers: usize,
-    /// The longest pause of a client between two operations.
-    pub think: Duration,
-    /// The clients' timeout.
-    pub patience: Duration,
-    /// The number of keys.
-    pub keys: u64,
-    /// Which of the subject's request mixes the clients use: below [`WORKLOADS`], and 0 is a typical one.
-    pub workload: usize,
-    /// Whether the first client keeps using the previous leader after an election, to find stale reads.
-    pub loyal: bool,
-    /// Whether two more clients use the new and the previous leader after every election (see
-    /// `world/callers.rs`).
-    pub passers: bool,
-    /// The share of faults that wait for a cue.
-    pub lurking: f64,
-    /// The number of operations that clients may start, limited by what the checker can handle.
-    pub operations_max: usize,
-    /// The end of the safety phase.
-    pub safety: Duration,
-    /// The replicas that may lose their disk for good.
-    pub victims: Vec<NodeId>,
-    /// The Byzantine replicas.
-    pub liars: Vec<NodeId>,
-    /// The founders that start with an older release.
-    pub older: Vec<NodeId>,
-    /// How membership changes are made.
-    pub changes: Changes,
-    /// Whether members replace themselves, are promoted and are scaled without an operator.
-    pub is_automatic: bool,
-    /// Whether members hold requests until there is a leader, as the server does, or refuse them at once.
-    pub waits_for_leader: bool,
-    /// How members detect failures.
-    pub detection: Detection,
-    /// The members with a higher priority for leadership.
-    pub preferred: Vec<NodeId>,
-    /// The memory that a member's writes may hold while they wait for its disk.
-    pub unsynced_bytes_max: usize,
-    /// The faults.
-    pub planned: Vec<Planned>,
-    /// The mutant of log, replica, node or state machine ([`crate::mutants`]) that all replicas run with.
-    pub defect: Option<&'static str>,
-}
-
-impl<O> Plan<O> {
-    /// Whether the members may change in this run.
-    #[must_use]
-    pub fn changes_members(&self) -> bool {
-        self.faults.has(FaultKind::Members) || self.faults.has(FaultKind::Growth) || self.replaces_wiped()
-    }
-
-    /// Whether disks are wiped in this run, and their members replace themselves.
-    #[must_use]
-    pub fn replaces_wiped(&self) -> bool {
-        self.is_automatic && self.faults.has(FaultKind::Wipe) && !self.victims.is_empty()
-    }
-}
-
-/// How the operators of a run change the members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Changes {
-    /// As clients of the server do: by requests at any member, which overlap.
-    Requested,
-    /// At the protocol itself, also several at once and without a check.
-    Direct,
 }
 
 /// An invalid option of a run.
@@ -177,10 +80,7 @@ pub enum RunOptionsError {
 ///
 /// # Errors
 /// If the options are invalid.
-pub fn draw<F: Family, S: Subject>(
-    seed: u64,
-    wishes: &RunOptions,
-) -> Result<Plan<<F::Protocol as synod_core::Protocol>::Options>, RunOptionsError> {
+pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<PlanOf<F>, RunOptionsError> {
     let mut rng = Rng::new(seed ^ 0x5eed_0f5e_ed0f);
     let possible = F::nodes();
     let nodes = match wishes.nodes {
@@ -269,7 +169,7 @@ pub fn draw<F: Family, S: Subject>(
     } else {
         Vec::new()
     };
-    // Liars use up the faults that the protocol tolerates, so no other replica may be lost for good. And with
+    // Liars use up the faults that the protocol tolerates, so no other replica may be lost permanently. And with
     // configuration changes, a majority of the new members may be a minority of the present ones.
     let victims = match (liars.is_empty(), faults.has(FaultKind::Members) || faults.has(FaultKind::Growth)) {
         // A repair may need an answer from every voter.
@@ -385,7 +285,7 @@ pub fn long_life<F: Family, S: Subject>(
     seed: u64,
     span: Duration,
     pace: Duration,
-) -> Result<Plan<<F::Protocol as synod_core::Protocol>::Options>, RunOptionsError> {
+) -> Result<PlanOf<F>, RunOptionsError> {
     let slow = [
         ("election_timeout", "10s"),
         ("election_jitter", "10s"),

@@ -10,7 +10,7 @@ use crate::world::Outcome;
 
 /// Whether a campaign continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GoOn {
+pub enum Proceed {
     /// It continues.
     Yes,
     /// It stops, on request or at its time limit.
@@ -27,7 +27,7 @@ pub fn campaign<F: Family, S: Subject>(
     config: &S::Config,
     seeds: impl Iterator<Item = u64>,
     wishes: &RunOptions,
-    mut watch: impl FnMut(u64, &Outcome<S>) -> GoOn,
+    mut watch: impl FnMut(u64, &Outcome<S>) -> Proceed,
 ) -> Result<Report, RunOptionsError> {
     let mut report = Report::new(F::NAME, wishes);
     for seed in seeds {
@@ -38,7 +38,7 @@ pub fn campaign<F: Family, S: Subject>(
             None => None,
         };
         report.add(seed, &outcome, failure);
-        if go_on == GoOn::No {
+        if go_on == Proceed::No {
             break;
         }
     }

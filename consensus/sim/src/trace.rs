@@ -1,6 +1,6 @@
 //! Recorded runs: a list of events that can be read, filtered, drawn and replayed.
 //!
-//! A recorded run is the list of [`Happening`]s of one seed. As text it has the form of the golden traces'
+//! A recorded run is the list of [`TraceEvent`]s of one seed. As text it has the form of the golden traces'
 //! effects, one line each, with the time in front; [`crate::diagram`] draws it, and [`shiviz`] exports it for
 //! ShiViz. Recording takes a line of text for each event, so a sweep does not record: a failed seed is run
 //! again, with exactly the same events.
@@ -16,18 +16,18 @@ use crate::faults::FaultKind;
 
 /// A recorded event.
 #[derive(Clone, Debug)]
-pub struct Happening {
+pub struct TraceEvent {
     /// When.
     pub at: Time,
     /// The replica; `None` for events of the whole cluster.
     pub node: Option<NodeId>,
     /// The event.
-    pub what: What,
+    pub what: TraceKind,
 }
 
 /// The kinds of events.
 #[derive(Clone, Debug)]
-pub enum What {
+pub enum TraceKind {
     /// A packet is sent.
     Sent {
         /// Its number.
@@ -82,7 +82,7 @@ pub enum What {
         /// Its kind.
         kind: FaultKind,
         /// Its end, as far as it is known.
-        lasts: Lasts,
+        lasts: FaultDuration,
         /// Its description.
         text: String,
     },
@@ -112,34 +112,34 @@ pub type Links = Vec<(NodeId, NodeId)>;
 
 /// When a fault ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Lasts {
+pub enum FaultDuration {
     /// It takes no time, or its end is told by other events.
     AMoment,
     /// Until then.
     Until(Time),
-    /// Until these links are [mended](What::Mended).
+    /// Until these links are [mended](TraceKind::Mended).
     UntilMended(Links),
 }
 
-impl What {
+impl TraceKind {
     /// The name that filters use.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
-            What::Sent { .. } => "sent",
-            What::Arrived { .. } => "arrived",
-            What::Lost { .. } => "lost",
-            What::Records(_) => "records",
-            What::Synced(_) => "synced",
-            What::Stands { .. } => "stands",
-            What::Applied { .. } => "applied",
-            What::Client(_) => "client",
-            What::Injected { .. }
-            | What::Mended { .. }
-            | What::Down(_)
-            | What::Fault(_)
-            | What::Violated(_) => "fault",
-            What::Started(_) | What::Note(_) | What::Omitted(_) => "note",
+            TraceKind::Sent { .. } => "sent",
+            TraceKind::Arrived { .. } => "arrived",
+            TraceKind::Lost { .. } => "lost",
+            TraceKind::Records(_) => "records",
+            TraceKind::Synced(_) => "synced",
+            TraceKind::Stands { .. } => "stands",
+            TraceKind::Applied { .. } => "applied",
+            TraceKind::Client(_) => "client",
+            TraceKind::Injected { .. }
+            | TraceKind::Mended { .. }
+            | TraceKind::Down(_)
+            | TraceKind::Fault(_)
+            | TraceKind::Violated(_) => "fault",
+            TraceKind::Started(_) | TraceKind::Note(_) | TraceKind::Omitted(_) => "note",
         }
     }
 
@@ -147,22 +147,22 @@ impl What {
     #[must_use]
     pub fn text(&self) -> String {
         match self {
-            What::Sent { to, text, .. } => format!("-> {to:?} {text}"),
-            What::Arrived { from, text, .. } => format!("<= {from:?} {text}"),
-            What::Lost { to, why, .. } => format!("-> {to:?} lost ({why})"),
-            What::Records(text) => format!("records {text}"),
-            What::Synced(upto) => format!("synced up to lsn{upto}"),
-            What::Stands { role, term } => format!("is {role} in term {term}"),
-            What::Applied { at, text } => format!("applies {text} at @{at}"),
-            What::Omitted(count) => format!("{count} events after this one are not recorded"),
-            What::Client(text)
-            | What::Injected { text, .. }
-            | What::Mended { text, .. }
-            | What::Down(text)
-            | What::Fault(text)
-            | What::Violated(text)
-            | What::Started(text)
-            | What::Note(text) => text.clone(),
+            TraceKind::Sent { to, text, .. } => format!("-> {to:?} {text}"),
+            TraceKind::Arrived { from, text, .. } => format!("<= {from:?} {text}"),
+            TraceKind::Lost { to, why, .. } => format!("-> {to:?} lost ({why})"),
+            TraceKind::Records(text) => format!("records {text}"),
+            TraceKind::Synced(upto) => format!("synced up to lsn{upto}"),
+            TraceKind::Stands { role, term } => format!("is {role} in term {term}"),
+            TraceKind::Applied { at, text } => format!("applies {text} at @{at}"),
+            TraceKind::Omitted(count) => format!("{count} events after this one are not recorded"),
+            TraceKind::Client(text)
+            | TraceKind::Injected { text, .. }
+            | TraceKind::Mended { text, .. }
+            | TraceKind::Down(text)
+            | TraceKind::Fault(text)
+            | TraceKind::Violated(text)
+            | TraceKind::Started(text)
+            | TraceKind::Note(text) => text.clone(),
         }
     }
 }
@@ -175,8 +175,8 @@ pub struct Recorder {
 
 #[derive(Debug, Default)]
 struct Recording {
-    happenings: Vec<Happening>,
-    /// The place of the [`What::Omitted`] that tells how many events are missing.
+    happenings: Vec<TraceEvent>,
+    /// The place of the [`TraceKind::Omitted`] that tells how many events are missing.
     full: Option<usize>,
 }
 
@@ -194,22 +194,22 @@ impl Recorder {
     }
 
     /// Records an event, if enabled.
-    pub fn note(&mut self, at: Time, node: Option<NodeId>, what: impl FnOnce() -> What) {
+    pub fn note(&mut self, at: Time, node: Option<NodeId>, what: impl FnOnce() -> TraceKind) {
         if let Some(recording) = &self.recording {
             let what = what();
-            recording.borrow_mut().add(Happening { at, node, what });
+            recording.borrow_mut().add(TraceEvent { at, node, what });
         }
     }
 
     /// All events so far.
     #[must_use]
-    pub fn into_happenings(self) -> Vec<Happening> {
+    pub fn into_happenings(self) -> Vec<TraceEvent> {
         self.take()
     }
 
     /// The events since the last call, which are recorded no longer.
     #[must_use]
-    pub fn take(&self) -> Vec<Happening> {
+    pub fn take(&self) -> Vec<TraceEvent> {
         self.recording
             .as_ref()
             .map(|recording| std::mem::take(&mut recording.borrow_mut().happenings))
@@ -218,15 +218,15 @@ impl Recorder {
 }
 
 impl Recording {
-    fn add(&mut self, happening: Happening) {
+    fn add(&mut self, happening: TraceEvent) {
         let room = match happening.what {
-            What::Violated(_) => usize::MAX,
-            What::Stands { .. }
-            | What::Injected { .. }
-            | What::Mended { .. }
-            | What::Down(_)
-            | What::Fault(_)
-            | What::Started(_) => HAPPENINGS_MAX + TURNS_MAX,
+            TraceKind::Violated(_) => usize::MAX,
+            TraceKind::Stands { .. }
+            | TraceKind::Injected { .. }
+            | TraceKind::Mended { .. }
+            | TraceKind::Down(_)
+            | TraceKind::Fault(_)
+            | TraceKind::Started(_) => HAPPENINGS_MAX + TURNS_MAX,
             _ => HAPPENINGS_MAX,
         };
         if self.happenings.len() < room {
@@ -234,10 +234,10 @@ impl Recording {
             return;
         }
         let place = *self.full.get_or_insert_with(|| {
-            self.happenings.push(Happening { what: What::Omitted(0), ..happening });
+            self.happenings.push(TraceEvent { what: TraceKind::Omitted(0), ..happening });
             self.happenings.len() - 1
         });
-        if let Some(Happening { what: What::Omitted(count), .. }) = self.happenings.get_mut(place) {
+        if let Some(TraceEvent { what: TraceKind::Omitted(count), .. }) = self.happenings.get_mut(place) {
             *count += 1;
         }
     }
@@ -269,7 +269,7 @@ pub struct Filter {
 impl Filter {
     /// Whether an event is shown.
     #[must_use]
-    pub fn shows(&self, happening: &Happening) -> bool {
+    pub fn shows(&self, happening: &TraceEvent) -> bool {
         (self.nodes.is_empty() || happening.node.is_some_and(|node| self.nodes.contains(&node)))
             && (self.kinds.is_empty() || self.kinds.iter().any(|kind| kind == happening.what.kind()))
             && self.from.is_none_or(|from| happening.at >= from)
@@ -280,7 +280,7 @@ impl Filter {
 
 /// The events as text, one line each.
 #[must_use]
-pub fn text(happenings: &[Happening], filter: &Filter) -> String {
+pub fn text(happenings: &[TraceEvent], filter: &Filter) -> String {
     let mut out = String::new();
     for happening in happenings.iter().filter(|happening| filter.shows(happening)) {
         let at = happening.at.0;
@@ -298,17 +298,17 @@ pub fn text(happenings: &[Happening], filter: &Filter) -> String {
 
 /// The events in ShiViz's format: each with a vector clock, which messages carry along.
 #[must_use]
-pub fn shiviz(happenings: &[Happening], filter: &Filter) -> String {
+pub fn shiviz(happenings: &[TraceEvent], filter: &Filter) -> String {
     let mut clocks: BTreeMap<NodeId, BTreeMap<NodeId, u64>> = BTreeMap::new();
     let mut flights: BTreeMap<u64, BTreeMap<NodeId, u64>> = BTreeMap::new();
     let mut out = String::from("(?<host>\\S*) (?<clock>{.*})\\n(?<event>.*)\n\n");
     for happening in happenings {
         let Some(node) = happening.node else { continue };
-        if matches!(happening.what, What::Lost { .. }) {
+        if matches!(happening.what, TraceKind::Lost { .. }) {
             continue;
         }
         let clock = clocks.entry(node).or_default();
-        if let What::Arrived { flight, .. } = &happening.what
+        if let TraceKind::Arrived { flight, .. } = &happening.what
             && let Some(sent) = flights.get(flight)
         {
             for (peer, count) in sent {
@@ -324,7 +324,7 @@ pub fn shiviz(happenings: &[Happening], filter: &Filter) -> String {
             let text = happening.what.text().replace('\n', " ");
             let _ = writeln!(out, "{node:?} {{{}}}\n{text}", entries.join(", "));
         }
-        if let What::Sent { flight, .. } = &happening.what {
+        if let TraceKind::Sent { flight, .. } = &happening.what {
             flights.insert(*flight, clock.clone());
         }
     }

@@ -9,16 +9,15 @@ use synod_check::budget::Budget;
 use synod_check::history::ModelKind;
 use synod_check::ladder;
 use synod_check::verdict::{Level, Report};
-use synod_core::{Described as _, NodeId, Rng, Time};
-use synod_sim::world::PlanOf;
-use synod_simulate::store::{Answer, Said, draw};
+use synod_core::{NodeId, Time};
+use synod_simulate::protocols::Plan;
+use synod_simulate::store::{Answer, Said};
 use synod_simulate::store::{Ended, Record};
 
-pub use synod_sim::family::Family;
 pub use synod_sim::faults::{FaultKind, FaultSet};
 pub use synod_sim::swarm::RunOptionsError;
 pub use synod_sim::world::ReadLevel;
-pub use synod_simulate::store::World;
+pub use synod_simulate::protocols::{Simulator, World};
 
 /// At which level a client asks to read, as `synod-consistency` has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -62,9 +61,9 @@ impl Reading {
 
     /// The levels that a protocol gives (see `synod contract`).
     #[must_use]
-    pub fn given_by<F: Family>() -> &'static [Reading] {
+    pub fn given_by(simulator: &dyn Simulator) -> &'static [Reading] {
         use synod_sim::family::Reads;
-        match (F::READS, F::ORDER) {
+        match (simulator.reads(), simulator.order()) {
             (Reads::Fenced, _) => &Reading::ALL,
             (Reads::Local, synod_sim::script::Order::Causal) => &Reading::ALL[2..],
             (Reads::Local, _) => &Reading::ALL[3..],
@@ -123,9 +122,14 @@ const MESSAGES: [(&str, &str); 9] = [
 ///
 /// # Errors
 /// When the protocol cannot run so.
-pub fn plan<F: Family>(seed: u64, nodes: u64, set: &[(&str, &str)]) -> Result<PlanOf<F>, RunOptionsError> {
+pub fn plan(
+    simulator: &dyn Simulator,
+    seed: u64,
+    nodes: u64,
+    set: &[(&str, &str)],
+) -> Result<Plan, RunOptionsError> {
     use synod_sim::network::Rates;
-    let mut plan = rough_plan::<F>(seed, nodes, set, FaultSet::NONE, Duration::ZERO)?;
+    let mut plan = rough_plan(simulator, seed, nodes, set, FaultSet::NONE, Duration::ZERO)?;
     plan.rates = Rates::calm(Duration::from_millis(1), Duration::from_micros(500));
     plan.calm = plan.rates;
     plan.disk = (Duration::from_micros(100), Duration::from_micros(800));
@@ -136,23 +140,21 @@ pub fn plan<F: Family>(seed: u64, nodes: u64, set: &[(&str, &str)]) -> Result<Pl
 ///
 /// # Errors
 /// When the protocol cannot run so.
-pub fn rough_plan<F: Family>(
+pub fn rough_plan(
+    simulator: &dyn Simulator,
     seed: u64,
     nodes: u64,
     set: &[(&str, &str)],
     faults: FaultSet,
     lasts: Duration,
-) -> Result<PlanOf<F>, RunOptionsError> {
+) -> Result<Plan, RunOptionsError> {
     use synod_sim::swarm::{Detection, RunOptions};
-    // What a seed draws of the options is not wanted here: it is drawn from one seed for all, and set as far as it has names.
-    let mut scratch = F::options(&mut Rng::new(1));
+    // The usual options replace the drawn ones, as far as the protocol has them.
     let usual = USUAL.iter().chain(&MESSAGES).copied();
-    let options = usual
-        .filter(|(name, value)| F::Protocol::set_option(&mut scratch, name, value))
-        .chain(set.iter().copied());
+    let options = usual.filter(|(name, value)| simulator.has_option(name, value)).chain(set.iter().copied());
     let options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let wishes = RunOptions { nodes: Some(nodes), faults, safety: lasts, options, ..RunOptions::default() };
-    let mut plan = draw::<F>(seed, &wishes)?;
+    let mut plan = simulator.draw(seed, &wishes)?;
     (plan.clients, plan.watchers, plan.passers, plan.loyal) = (0, 0, false, false);
     // The experiments tell a refusal from a timeout.
     plan.waits_for_leader = false;
@@ -176,7 +178,7 @@ pub fn took(record: &Record) -> Duration {
     record.completed.since(record.invoked)
 }
 
-/// When each client goes on.
+/// When each client continues.
 #[derive(Default)]
 pub struct Agenda {
     due: BinaryHeap<Reverse<(Time, usize)>>,
@@ -188,10 +190,11 @@ impl Agenda {
         self.due.push(Reverse((at, client)));
     }
 
-    /// Lets the world go on until a client is due, or `end`; `hear` is told what clients hear meanwhile, and says when they go on.
-    pub fn next<F: Family>(
+    /// Lets the world go on until a client is due, or `end`; `hear` is told what clients hear meanwhile, and says when
+    /// they continue.
+    pub fn next(
         &mut self,
-        world: &mut World<F>,
+        world: &mut World,
         end: Time,
         mut hear: impl FnMut(usize, &Record) -> Option<Time>,
     ) -> Option<usize> {

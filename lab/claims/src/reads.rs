@@ -13,7 +13,9 @@ use synod_core::{NodeId, Rng, Time};
 use synod_simulate::store::{Answer, Ask, Said};
 use synod_simulate::store::{Ended, Record};
 
-use crate::lab::{self, Agenda, Consistency, Family, Reading, RunOptionsError, World, is_answered, quantile};
+use crate::lab::{
+    self, Agenda, Consistency, Reading, RunOptionsError, Simulator, World, is_answered, quantile,
+};
 
 /// A write of a number that was acknowledged.
 #[derive(Clone, Copy, Debug)]
@@ -160,21 +162,22 @@ pub(crate) const READERS: usize = 4;
 ///
 /// # Errors
 /// When the protocol cannot run so.
-pub fn run<F: Family>(
+pub fn run(
+    simulator: &dyn Simulator,
     name: &str,
     seed: u64,
     weather: Weather,
     lasts: Duration,
     set: &[(&str, &str)],
 ) -> Result<Seen, RunOptionsError> {
-    let nodes = (*F::nodes().start()).max(3);
-    let plan = lab::plan::<F>(seed, nodes, set)?;
+    let nodes = (*simulator.nodes().start()).max(3);
+    let plan = lab::plan(simulator, seed, nodes, set)?;
     let unit = plan.answer;
-    let mut world = World::<F>::new(seed, plan, Default::default());
+    let mut world = simulator.world(seed, plan, Default::default());
     world.hush();
     world.run_for(unit * 4);
     let mut rng = Rng::new(seed ^ 0x3ead);
-    let (start, readings) = (world.now(), Reading::given_by::<F>());
+    let (start, readings) = (world.now(), Reading::given_by(simulator));
     let end = start + lasts;
     let mut agenda = Agenda::default();
     let readers = readings.len() * READERS;
@@ -201,7 +204,7 @@ pub fn run<F: Family>(
             }
             next_spell = next_spell + if away.is_some() { spell * 2 } else { spell };
             if away.take().is_some() {
-                world.mend_links();
+                world.heal_links();
             } else {
                 let alone = NodeId(1 + rng.below(nodes));
                 lab::everybody(nodes)
@@ -231,7 +234,7 @@ pub fn run<F: Family>(
             agenda.add(world.now() + Duration::from_millis(2), client);
         }
     }
-    world.mend_links();
+    world.heal_links();
     let records = world.records().to_vec();
     let settled = settle(&mut world, nodes, &records, unit);
     let digests: Vec<Option<u64>> = lab::everybody(nodes).into_iter().map(|id| world.contents(id)).collect();
@@ -302,12 +305,7 @@ pub(crate) fn glance(reader: usize, record: &Record) -> Option<Glance> {
 }
 
 /// How long after the last write every replica shows what was written last; none when that takes too long.
-fn settle<F: Family>(
-    world: &mut World<F>,
-    nodes: u64,
-    records: &[Record],
-    unit: Duration,
-) -> Option<Duration> {
+fn settle(world: &mut World, nodes: u64, records: &[Record], unit: Duration) -> Option<Duration> {
     let last = written(records).into_iter().map(|write| write.acknowledged).max()?;
     let end = world.now() + unit * 20;
     while world.now() < end {

@@ -11,11 +11,11 @@ use serde::Serialize;
 use synod_sim::packet::{kind_of, show_envelope};
 use synod_sim::report;
 use synod_sim::swarm::{RunOptions, RunOptionsError};
-use synod_sim::trace::{Happening, Recorder, What};
-use synod_sim::world::{Logs, Still, UnderWay};
-use synod_simulate::store::{StoreSubject, World};
+use synod_sim::trace::{Recorder, TraceEvent, TraceKind};
+use synod_sim::world::{Logs, MachineView, PacketInFlight, World};
+use synod_simulate::store::StoreSubject;
 
-use super::frames::{EFFECTS_MAX, Explained, Frame, Network, Node, Packet, compared, draw, short};
+use super::frames::{EFFECTS_MAX, Explanation, Frame, Network, Node, Packet, compared, draw, short};
 use super::picture::Shown;
 use super::whys::Whys;
 
@@ -65,7 +65,7 @@ pub(crate) fn film<S: Shown>(
 ) -> Result<Film, RunOptionsError> {
     let events = Rc::new(Cell::new(0));
     let count = events.clone();
-    let count = Box::new(move |world: &World<S>| count.set(world.events_handled()));
+    let count = Box::new(move |world: &World<S, StoreSubject>| count.set(world.events_handled()));
     S::run_observed(seed, wishes, Recorder::default(), count)?;
 
     let first = events.get().saturating_sub(EVENTS_DRAWN_MAX);
@@ -73,7 +73,7 @@ pub(crate) fn film<S: Shown>(
     let recorder = Recorder::recording();
     let (film, recording) = (reel.clone(), recorder.clone());
     let mut logs = Logs::<S>::new();
-    let see = Box::new(move |world: &World<S>| {
+    let see = Box::new(move |world: &World<S, StoreSubject>| {
         let happenings = recording.take();
         if world.events_handled() > first && !happenings.is_empty() {
             film.borrow_mut()
@@ -89,7 +89,7 @@ pub(crate) fn film<S: Shown>(
     {
         // It was found after the last event, in the whole history for instance, or it ended the simulator.
         let told = outcome.happenings.iter().filter_map(effect).take(EFFECTS_MAX);
-        let step = Explained { effects: told.collect(), whys: Vec::new() };
+        let step = Explanation { effects: told.collect(), whys: Vec::new() };
         let network = Network { lost: Vec::new(), ..frame.network };
         let frame = Frame { step, network, ..frame };
         reel.add(Step { title: violated(violation.property), frame }, true);
@@ -122,17 +122,22 @@ impl Reel {
     }
 }
 
-fn step<S: Shown>(world: &World<S>, logs: &mut Logs<S>, happenings: &[Happening], whys: &Whys) -> Step {
+fn step<S: Shown>(
+    world: &World<S, StoreSubject>,
+    logs: &mut Logs<S>,
+    happenings: &[TraceEvent],
+    whys: &Whys,
+) -> Step {
     let effects: Vec<String> = happenings.iter().filter_map(effect).collect();
     let packets = world.under_way();
     let lost = happenings.iter().filter_map(|it| match it.what {
-        What::Lost { flight, .. } => Some(flight),
+        TraceKind::Lost { flight, .. } => Some(flight),
         _ => None,
     });
     let frame = Frame {
         time: world.now().0 / 1_000,
         hash: format!("{:016x}", world.trace_hash()),
-        step: Explained {
+        step: Explanation {
             whys: whys.of_step(S::NAME, "", &effects.join("\n")),
             effects: effects.into_iter().take(EFFECTS_MAX).collect(),
         },
@@ -144,7 +149,7 @@ fn step<S: Shown>(world: &World<S>, logs: &mut Logs<S>, happenings: &[Happening]
     Step { title: violated.unwrap_or_else(|| title(happenings)), frame }
 }
 
-fn node<S: Shown>(still: &Still<'_, S, StoreSubject>) -> Node {
+fn node<S: Shown>(still: &MachineView<'_, S, StoreSubject>) -> Node {
     let (written, unsynced) = still.records.split_at(still.durable);
     let pending = unsynced.iter().chain(still.waiting.iter().copied());
     let drawn = draw::<S, _>(still.id, still.replica, written, pending);
@@ -157,17 +162,17 @@ fn node<S: Shown>(still: &Still<'_, S, StoreSubject>) -> Node {
     }
 }
 
-fn packet<M: std::fmt::Debug>(packet: &UnderWay<M>) -> Packet {
+fn packet<M: std::fmt::Debug>(packet: &PacketInFlight<M>) -> Packet {
     let text = packet.packet.as_ref().map_or_else(|| "Damaged".to_owned(), show_envelope);
     Packet::new(packet.flight, [packet.from, packet.to], &text)
 }
 
-/// An event in the words of a script's effects. What is sent can be seen under way.
-fn effect(happening: &Happening) -> Option<String> {
+/// An event in the words of a script's effects. What is sent can be seen in progress.
+fn effect(happening: &TraceEvent) -> Option<String> {
     let node = happening.node.map(|node| format!("{node:?} ")).unwrap_or_default();
     match &happening.what {
-        What::Sent { .. } => None,
-        What::Arrived { from, text, .. } => Some(short(&format!("{from:?} => {node}{text}"))),
+        TraceKind::Sent { .. } => None,
+        TraceKind::Arrived { from, text, .. } => Some(short(&format!("{from:?} => {node}{text}"))),
         what => Some(short(&format!("{node}{}", what.text()))),
     }
 }
@@ -176,12 +181,12 @@ fn violated(property: &str) -> String {
     format!("violated: {property}")
 }
 
-fn title(happenings: &[Happening]) -> String {
+fn title(happenings: &[TraceEvent]) -> String {
     let Some(first) = happenings.first() else { return String::new() };
     let node = first.node.map(|node| format!("{node:?} ")).unwrap_or_default();
     let text = match &first.what {
-        What::Arrived { from, text, .. } => format!("{from:?} → {node}{}", kind_of(text)),
-        What::Sent { to, text, .. } => format!("{node}sends {} to {to:?}", kind_of(text)),
+        TraceKind::Arrived { from, text, .. } => format!("{from:?} → {node}{}", kind_of(text)),
+        TraceKind::Sent { to, text, .. } => format!("{node}sends {} to {to:?}", kind_of(text)),
         what => format!("{node}{}", what.text()),
     };
     match text.char_indices().nth(TITLE_MAX) {

@@ -1,4 +1,4 @@
-//! The frames of a game: after each command of its script, what every replica has and what is under way.
+//! The frames of a game: after each command of its script, what every replica has and what is in progress.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use synod_core::{Machine, NodeId, Order, Protocol, Role};
 use synod_replica::Replica;
 use synod_sim::family::Family;
 use synod_sim::packet::{kind_of, show_packet};
-use synod_sim::script::{Cluster, Flight, Runner, ScriptError, Told, plain};
+use synod_sim::script::{Cluster, Flight, Runner, ScriptError, ToldLie, plain};
 
 use super::picture::{Cell, Picture, Shown, State};
 use super::whys::{Why, Whys};
@@ -40,18 +40,18 @@ type RecordOf<S> = <<S as Family>::Protocol as Protocol>::Record;
 
 /// The answer to a script.
 #[derive(Debug, Serialize)]
-pub(crate) struct Played {
+pub(crate) struct ScriptResult {
     /// The number of the first frame here, which is the number of commands before it, plus one.
     pub(crate) first: usize,
     /// The latest frames, one for each command.
     pub(crate) frames: Vec<Frame>,
     /// Why the script goes no further.
-    pub(crate) error: Option<Wrong>,
+    pub(crate) error: Option<ScriptFailure>,
 }
 
 /// A script's error.
 #[derive(Debug, Serialize)]
-pub(crate) struct Wrong {
+pub(crate) struct ScriptFailure {
     /// The number of the command, from 1.
     pub(crate) command: usize,
     /// What is wrong with it.
@@ -67,7 +67,7 @@ pub(crate) struct Frame {
     pub(crate) hash: String,
     /// What the command did.
     #[serde(flatten)]
-    pub(crate) step: Explained,
+    pub(crate) step: Explanation,
     /// The replicas.
     pub(crate) nodes: Vec<Node>,
     /// The network between them.
@@ -79,7 +79,7 @@ pub(crate) struct Frame {
 
 /// What a command did, and why.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Explained {
+pub(crate) struct Explanation {
     /// One line for each effect.
     pub(crate) effects: Vec<String>,
     /// Why it happened.
@@ -141,7 +141,7 @@ pub(crate) struct Node {
     pub(crate) stuck: bool,
     /// What it is to the others.
     #[serde(flatten)]
-    pub(crate) standing: Standing,
+    pub(crate) standing: ReplicaStatus,
     /// Its log.
     #[serde(flatten)]
     pub(crate) log: Log,
@@ -151,7 +151,7 @@ pub(crate) struct Node {
 
 /// What a replica is to the others.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Standing {
+pub(crate) struct ReplicaStatus {
     /// Its role, in the paper's word.
     pub(crate) role: String,
     /// Its term, ballot or view.
@@ -210,19 +210,19 @@ impl Packet {
 
 /// Plays a script, and shows the frames after its first `known` commands.
 #[must_use]
-pub(crate) fn play<S: Shown>(text: &str, known: usize, whys: &Whys) -> Played {
+pub(crate) fn play<S: Shown>(text: &str, known: usize, whys: &Whys) -> ScriptResult {
     let text = plain(text);
     let is_command = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let commands: Vec<&str> = text.lines().map(str::trim).filter(is_command).collect();
-    let mut played = Played { first: known + 1, frames: Vec::new(), error: None };
+    let mut played = ScriptResult { first: known + 1, frames: Vec::new(), error: None };
     if commands.len() > COMMANDS_MAX {
         let problem = format!("a game has at most {COMMANDS_MAX} commands");
-        played.error = Some(Wrong { command: COMMANDS_MAX + 1, problem });
+        played.error = Some(ScriptFailure { command: COMMANDS_MAX + 1, problem });
         return played;
     }
     if let Some(place) = commands.iter().position(|command| command.len() > COMMAND_MAX) {
         let problem = format!("a command has at most {COMMAND_MAX} bytes");
-        played.error = Some(Wrong { command: place + 1, problem });
+        played.error = Some(ScriptFailure { command: place + 1, problem });
         return played;
     }
     played.first = (known + 1).max((commands.len() + 1).saturating_sub(FRAMES_MAX));
@@ -232,7 +232,7 @@ pub(crate) fn play<S: Shown>(text: &str, known: usize, whys: &Whys) -> Played {
         let line = command.strip_prefix("quietly ").unwrap_or(command).trim_start();
         let result = runner.line(place + 1, line, &mut effects);
         if let Err(ScriptError { problem, .. }) = result {
-            played.error = Some(Wrong { command: place + 1, problem });
+            played.error = Some(ScriptFailure { command: place + 1, problem });
             break;
         }
         if place + 1 >= played.first
@@ -250,7 +250,7 @@ fn frame<S: Shown>(cluster: &Cluster<S::Protocol>, effects: &str, whys: Vec<Why>
     Frame {
         time: cluster.now.0 / 1_000,
         hash: format!("{hash:016x}"),
-        step: Explained { effects: effects.lines().take(EFFECTS_MAX).map(short).collect(), whys },
+        step: Explanation { effects: effects.lines().take(EFFECTS_MAX).map(short).collect(), whys },
         nodes,
         network: Network::new(
             cluster.flights.iter().map(packet),
@@ -274,8 +274,8 @@ pub(super) fn compared<S: Shown>(mut nodes: Vec<Node>) -> Vec<Node> {
     nodes
 }
 
-fn lie(told: &Told) -> Lie {
-    let Told { from, to, said, truth } = told;
+fn lie(told: &ToldLie) -> Lie {
+    let ToldLie { from, to, said, truth } = told;
     Lie { from: format!("{from:?}"), to: format!("{to:?}"), said: short(said), truth: short(truth) }
 }
 
@@ -314,7 +314,7 @@ pub(super) fn draw<'a, S: Shown, M: Machine>(
         is: if replica.is_some() { "up" } else { "down" },
         lies: false,
         stuck: false,
-        standing: Standing {
+        standing: ReplicaStatus {
             role: status.as_ref().map_or_else(String::new, |status| role(status.role)),
             term: match &status {
                 Some(status) if !S::TERM.is_empty() => format!("{} {}", S::TERM, status.term),

@@ -7,7 +7,7 @@ use super::scripts::{GOLDEN, OWN};
 
 /// A line of the contents.
 struct Lesson {
-    /// Folder and name of its script; the folder begins with the protocol's name.
+    /// Directory and name of its script; the directory begins with the protocol's name.
     story: &'static str,
     title: &'static str,
     question: &'static str,
@@ -21,7 +21,7 @@ impl Lesson {
         Some(Lesson { story: next()?, title: next()?, question: next()?, answer: next()? })
     }
 
-    /// Asynchronous primary-backup has a folder of its own, and is no protocol of its own.
+    /// Asynchronous primary-backup has a directory of its own, and is no protocol of its own.
     fn protocol(&self) -> &'static str {
         let folder = self.story.split('/').next().unwrap_or_default();
         folder.strip_suffix("-async").unwrap_or(folder)

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use synod_core::{Batch, Command, Members, Protocol};
-use synod_simulate::store::Compiled;
+use synod_simulate::protocols::Observable;
 
 /// How the playground shows a protocol.
-pub(crate) trait Shown: Compiled {
+pub(crate) trait Shown: Observable {
     /// The name of what [`Status::term`](synod_core::Status::term) counts; empty if that is nothing.
     const TERM: &'static str;
 

@@ -7,7 +7,7 @@ use synod_sim::families::Simulated;
 use synod_sim::swarm::{RunOptions, RunOptionsError};
 
 use crate::film::{Film, film};
-use crate::frames::{Played, play};
+use crate::frames::{ScriptResult, play};
 use crate::picture::Shown;
 use crate::whys::Whys;
 
@@ -16,7 +16,7 @@ pub(super) struct Row {
     pub(super) name: &'static str,
     pub(super) about: &'static str,
     pub(super) beginning: &'static str,
-    pub(super) play: fn(&str, usize, &Whys) -> Played,
+    pub(super) play: fn(&str, usize, &Whys) -> ScriptResult,
     pub(super) film: fn(u64, &RunOptions, &'static Whys) -> Result<Film, RunOptionsError>,
     /// `synod simulate script`, for comparison.
     #[cfg(test)]

@@ -47,7 +47,7 @@ mod tests {
     use serde_json::Value;
     use synod_sim::families::{PbftFamily, RaftFamily};
     use synod_sim::trace::Recorder;
-    use synod_simulate::store::Compiled;
+    use synod_simulate::protocols::Observable;
 
     use super::*;
     use crate::film::STEPS_MAX;
@@ -63,7 +63,7 @@ mod tests {
     const TWO_LIARS: &str = "--protocol pbft --nodes 4 --faults none --seconds 1 --liars 2";
 
     /// The options with the first seed that violates a property, and the trace hash of that run.
-    fn violating<F: Compiled>(words: &str, property: &str) -> (String, u64) {
+    fn violating<F: Observable>(words: &str, property: &str) -> (String, u64) {
         let options = args(words).wishes().expect("options of a run");
         let found = (1..2000).find_map(|seed| {
             let outcome =

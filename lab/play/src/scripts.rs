@@ -15,7 +15,7 @@ macro_rules! own {
     };
 }
 
-/// The golden traces by folder and file.
+/// The golden traces by directory and file.
 pub(super) const GOLDEN: &[(&str, &str)] = golden! {
     "causal":
         "concurrent" "crash-restart" "dependencies" "doubled" "durable" "fifo" "foreign-durable"

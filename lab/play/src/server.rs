@@ -141,7 +141,7 @@ async fn play(request: Request<Incoming>, games: Arc<Semaphore>) -> Answer {
         let _permit = permit;
         serde_json::to_vec(&(row.play)(&script, known, &WHYS)).expect("a frame is plain data")
     });
-    // A panic is a bug of the protocol: its message is on standard error, and the server goes on.
+    // A panic is a bug of the protocol: its message is on standard error, and the server continues.
     let played = played.await.map_err(|_| {
         let problem = "the protocol failed; standard error says where. Please report the script";
         (StatusCode::INTERNAL_SERVER_ERROR, problem.to_owned())

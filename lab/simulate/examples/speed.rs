@@ -7,11 +7,10 @@
 
 use std::time::Duration;
 
-use synod_sim::families::RaftFamily;
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::Recorder;
-use synod_simulate::store::{self, World};
+use synod_simulate::protocols::RAFT;
 
 fn main() {
     let span =
@@ -29,13 +28,13 @@ fn main() {
                 .to_vec(),
             ..RunOptions::default()
         };
-        let mut plan = store::draw::<RaftFamily>(1, &wishes).expect("three replicas are possible");
+        let mut plan = RAFT.draw(1, &wishes).expect("three replicas are possible");
         (plan.clients, plan.watchers, plan.keys) = (5, 1, 6);
         plan.think = Duration::from_millis(think);
         plan.operations_max = usize::MAX;
         plan.snapshot_every = 2_000;
         let began = Clock::start();
-        let mut world = World::<RaftFamily>::new(1, plan, Recorder::default());
+        let mut world = RAFT.world(1, plan, Recorder::default());
         world.run_for(span);
         let wall = began.seconds();
         assert_eq!(world.violation(), None);
@@ -45,7 +44,7 @@ fn main() {
     let began = Clock::start();
     let (mut simulated, mut events, mut decided) = (0.0, 0, 0);
     for seed in 0..span.as_secs() / 40 {
-        let outcome = store::run::<RaftFamily>(seed, &wishes, Recorder::default()).expect("it runs");
+        let outcome = RAFT.run(seed, &wishes, Recorder::default()).expect("it runs");
         assert_eq!(outcome.violation, None);
         simulated += outcome.simulated.as_secs_f64();
         events += outcome.counts.events;

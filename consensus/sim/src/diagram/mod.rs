@@ -17,7 +17,7 @@ use serde_json::json;
 use synod_core::NodeId;
 
 use crate::oracle::Violation;
-use crate::trace::{Filter, Happening, What};
+use crate::trace::{Filter, TraceEvent, TraceKind};
 use columns::{Column, Texts};
 use story::Line;
 use timeline::{Timeline, is_leader};
@@ -34,7 +34,7 @@ pub struct Run<'a> {
     /// The violated property, if any.
     pub violation: Option<&'a Violation>,
     /// All events.
-    pub happenings: &'a [Happening],
+    pub happenings: &'a [TraceEvent],
 }
 
 /// The kinds of events on the page, as `data.js` numbers them: messages first.
@@ -80,7 +80,7 @@ fn data(run: &Run<'_>, filter: &Filter) -> serde_json::Value {
     for event in events(run.happenings, filter) {
         columns.push(event.at, event.kind, (row(event.node), row(event.to)), event.took, &event.text);
     }
-    let standing = |it: &timeline::Standing| {
+    let period = |it: &timeline::RolePeriod| {
         let rank = if is_leader(&it.role) { 2 } else { u64::from(it.role.ends_with("Candidate")) };
         json!([row(Some(it.node)), it.from.0, it.to.0, rank, it.role, (run.term)(it.term)])
     };
@@ -95,8 +95,8 @@ fn data(run: &Run<'_>, filter: &Filter) -> serde_json::Value {
         "nodes": timeline.nodes.iter().map(|node| format!("{node:?}")).collect::<Vec<_>>(),
         "end": timeline.end.0,
         "leaders": timeline.has_leaders,
-        "reigns": timeline.reigns.iter().map(standing).collect::<Vec<_>>(),
-        "standings": timeline.standings.iter().map(standing).collect::<Vec<_>>(),
+        "reigns": timeline.reigns.iter().map(period).collect::<Vec<_>>(),
+        "standings": timeline.roles.iter().map(period).collect::<Vec<_>>(),
         "faults": timeline.faults.iter().map(|it| json!([row(it.node), it.from.0, it.to.0, it.kind.name()])).collect::<Vec<_>>(),
         "kinds": KINDS,
         "happenings": run.happenings.len(),
@@ -157,7 +157,7 @@ struct Event {
 const MESSAGES: u64 = 2;
 
 /// The events to draw, by time. A message is drawn if any of its events passes the filter.
-fn events(happenings: &[Happening], filter: &Filter) -> Vec<Event> {
+fn events(happenings: &[TraceEvent], filter: &Filter) -> Vec<Event> {
     struct Flight {
         place: usize,
         is_over: bool,
@@ -168,7 +168,7 @@ fn events(happenings: &[Happening], filter: &Filter) -> Vec<Event> {
     for happening in happenings {
         let (at, shows) = (happening.at.0, filter.shows(happening));
         match &happening.what {
-            What::Sent { flight, to, text } => {
+            TraceKind::Sent { flight, to, text } => {
                 flights.insert(*flight, Flight { place: events.len(), is_over: false, is_shown: shows });
                 let text = text.clone();
                 let event = Event {
@@ -181,7 +181,7 @@ fn events(happenings: &[Happening], filter: &Filter) -> Vec<Event> {
                 };
                 events.push((event, shows));
             }
-            What::Arrived { flight, .. } | What::Lost { flight, .. } => {
+            TraceKind::Arrived { flight, .. } | TraceKind::Lost { flight, .. } => {
                 let Some(flight) = flights.get_mut(flight) else { continue };
                 flight.is_shown |= shows;
                 let mut place = flight.place;
@@ -197,7 +197,7 @@ fn events(happenings: &[Happening], filter: &Filter) -> Vec<Event> {
                 *is_shown = flight.is_shown;
                 event.took = at - event.at;
                 event.kind = kind(&happening.what);
-                if let What::Lost { why, .. } = &happening.what {
+                if let TraceKind::Lost { why, .. } = &happening.what {
                     event.text = format!("{} (lost: {why})", event.text);
                 }
             }
@@ -220,11 +220,11 @@ fn events(happenings: &[Happening], filter: &Filter) -> Vec<Event> {
 }
 
 /// The place of an event's kind in [`KINDS`]. A message counts as lost until it arrives.
-fn kind(what: &What) -> u64 {
+fn kind(what: &TraceKind) -> u64 {
     let name = match what {
-        What::Arrived { .. } => "message",
-        What::Sent { .. } => "lost",
-        What::Violated(_) => "violation",
+        TraceKind::Arrived { .. } => "message",
+        TraceKind::Sent { .. } => "lost",
+        TraceKind::Violated(_) => "violation",
         what => what.kind(),
     };
     KINDS.iter().position(|kind| *kind == name).unwrap_or_default() as u64
@@ -235,17 +235,17 @@ mod tests {
     use super::*;
     use synod_core::Time;
 
-    fn happenings() -> Vec<Happening> {
-        let happening = |at, node, what| Happening { at: Time(at), node: Some(NodeId(node)), what };
+    fn happenings() -> Vec<TraceEvent> {
+        let happening = |at, node, what| TraceEvent { at: Time(at), node: Some(NodeId(node)), what };
         let (from, to, text) = (NodeId(1), NodeId(2), || "Vote <b>{ term: 3 }".to_owned());
         vec![
-            happening(1_000, 1, What::Sent { flight: 1, to, text: text() }),
-            happening(1_500, 1, What::Sent { flight: 2, to, text: text() }),
-            happening(1_600, 1, What::Sent { flight: 3, to, text: text() }),
-            happening(2_000, 1, What::Lost { flight: 1, from, to, why: "cut" }),
-            happening(3_000, 2, What::Arrived { flight: 2, from, text: text() }),
-            happening(4_000, 2, What::Arrived { flight: 2, from, text: text() }),
-            happening(5_000, 2, What::Stands { role: "Leader".to_owned(), term: 3 }),
+            happening(1_000, 1, TraceKind::Sent { flight: 1, to, text: text() }),
+            happening(1_500, 1, TraceKind::Sent { flight: 2, to, text: text() }),
+            happening(1_600, 1, TraceKind::Sent { flight: 3, to, text: text() }),
+            happening(2_000, 1, TraceKind::Lost { flight: 1, from, to, why: "cut" }),
+            happening(3_000, 2, TraceKind::Arrived { flight: 2, from, text: text() }),
+            happening(4_000, 2, TraceKind::Arrived { flight: 2, from, text: text() }),
+            happening(5_000, 2, TraceKind::Stands { role: "Leader".to_owned(), term: 3 }),
         ]
     }
 

@@ -8,7 +8,7 @@ use synod_core::{NodeId, Time};
 
 use super::timeline::{Timeline, is_leader};
 use crate::oracle::Violation;
-use crate::trace::{Happening, What};
+use crate::trace::{TraceEvent, TraceKind};
 
 /// The sentences of a story at most.
 pub const LINES_MAX: usize = 10;
@@ -47,7 +47,7 @@ pub struct Line {
 pub fn tell(
     protocol: &str,
     violation: Option<&Violation>,
-    happenings: &[Happening],
+    happenings: &[TraceEvent],
     timeline: &Timeline,
 ) -> Story {
     let (verdict, evidence) = match violation {
@@ -83,14 +83,14 @@ fn whole(text: String) -> Line {
 }
 
 /// The last turns before a violation.
-fn before(violation: &Violation, happenings: &[Happening]) -> Option<Line> {
-    let is_turn = |what: &What| match what {
-        What::Stands { role, .. } => is_leader(role),
-        What::Injected { .. } | What::Mended { .. } | What::Down(_) => true,
+fn before(violation: &Violation, happenings: &[TraceEvent]) -> Option<Line> {
+    let is_turn = |what: &TraceKind| match what {
+        TraceKind::Stands { role, .. } => is_leader(role),
+        TraceKind::Injected { .. } | TraceKind::Mended { .. } | TraceKind::Down(_) => true,
         _ => false,
     };
     let turns = happenings.iter().rev().filter(|it| it.at <= violation.at && is_turn(&it.what));
-    let mut turns: Vec<&Happening> = turns.take(TURNS_TOLD).collect();
+    let mut turns: Vec<&TraceEvent> = turns.take(TURNS_TOLD).collect();
     turns.reverse();
     let first = turns.first()?.at;
     let told: Vec<String> = turns
@@ -109,10 +109,10 @@ fn before(violation: &Violation, happenings: &[Happening]) -> Option<Line> {
     Some(Line { text: format!("Preceding events: {}.", told.join("; ")), at: Some((first, violation.at)) })
 }
 
-fn cluster(happenings: &[Happening], timeline: &Timeline) -> Line {
+fn cluster(happenings: &[TraceEvent], timeline: &Timeline) -> Line {
     let mut highest = 0;
     for happening in happenings {
-        if let What::Applied { at, .. } = happening.what {
+        if let TraceKind::Applied { at, .. } = happening.what {
             highest = highest.max(at);
         }
     }
@@ -145,7 +145,7 @@ fn elections(timeline: &Timeline) -> Line {
     Line { text, at: Some((first.from, first.to)) }
 }
 
-fn without_leader(happenings: &[Happening], timeline: &Timeline) -> Option<Line> {
+fn without_leader(happenings: &[TraceEvent], timeline: &Timeline) -> Option<Line> {
     let (from, to) = timeline.interregnums().into_iter().max_by_key(|(from, to)| to.since(*from))?;
     let time = to.since(from);
     if time < WORTH_TELLING {
@@ -155,9 +155,9 @@ fn without_leader(happenings: &[Happening], timeline: &Timeline) -> Option<Line>
     let why = match ended {
         None => ", until the first was elected".to_owned(),
         Some(reign) => {
-            let went = happenings
-                .iter()
-                .any(|it| it.at == from && it.node == Some(reign.node) && matches!(it.what, What::Down(_)));
+            let went = happenings.iter().any(|it| {
+                it.at == from && it.node == Some(reign.node) && matches!(it.what, TraceKind::Down(_))
+            });
             format!(", after {:?} {}", reign.node, if went { "went down" } else { "had stepped down" })
         }
     };
@@ -166,7 +166,7 @@ fn without_leader(happenings: &[Happening], timeline: &Timeline) -> Option<Line>
 }
 
 /// The longest time in which the log grew on no replica.
-fn without_decision(happenings: &[Happening]) -> Option<Line> {
+fn without_decision(happenings: &[TraceEvent]) -> Option<Line> {
     let (mut highest, mut last) = (0, Time::ZERO);
     let mut longest = (Time::ZERO, Time::ZERO);
     let mut wait = |from: Time, to: Time| {
@@ -175,7 +175,7 @@ fn without_decision(happenings: &[Happening]) -> Option<Line> {
         }
     };
     for happening in happenings {
-        if let What::Applied { at, .. } = happening.what
+        if let TraceKind::Applied { at, .. } = happening.what
             && at > highest
         {
             wait(last, happening.at);
@@ -186,7 +186,7 @@ fn without_decision(happenings: &[Happening]) -> Option<Line> {
         return Some(whole("Nothing was ever decided.".to_owned()));
     }
     // In the end nobody asks for anything any more.
-    let asked = happenings.iter().rev().find(|it| matches!(it.what, What::Client(_)));
+    let asked = happenings.iter().rev().find(|it| matches!(it.what, TraceKind::Client(_)));
     let asked = asked.map_or(last, |it| it.at);
     wait(last, asked);
     let (from, to) = longest;
@@ -219,13 +219,13 @@ fn faults(timeline: &Timeline) -> Option<Line> {
     Some(Line { text: format!("{all}: {}.", named.join(", ")), at: Some((first.from, first.to)) })
 }
 
-fn longest_down(happenings: &[Happening], timeline: &Timeline) -> Option<Line> {
+fn longest_down(happenings: &[TraceEvent], timeline: &Timeline) -> Option<Line> {
     let mut since: BTreeMap<NodeId, Time> = BTreeMap::new();
     let mut times: Vec<(NodeId, Time, Time)> = Vec::new();
     for happening in happenings {
         match (&happening.what, happening.node) {
-            (What::Down(_), Some(node)) => _ = since.insert(node, happening.at),
-            (What::Started(_), Some(node)) => {
+            (TraceKind::Down(_), Some(node)) => _ = since.insert(node, happening.at),
+            (TraceKind::Started(_), Some(node)) => {
                 times.extend(since.remove(&node).map(|from| (node, from, happening.at)));
             }
             _ => {}
@@ -244,13 +244,13 @@ fn longest_down(happenings: &[Happening], timeline: &Timeline) -> Option<Line> {
     Some(Line { text, at: Some((from, to)) })
 }
 
-fn messages(happenings: &[Happening]) -> Option<Line> {
+fn messages(happenings: &[TraceEvent]) -> Option<Line> {
     let (mut sent, mut lost) = (0u64, 0u64);
     let mut reasons: BTreeMap<&str, u64> = BTreeMap::new();
     for happening in happenings {
         match &happening.what {
-            What::Sent { .. } => sent += 1,
-            What::Lost { why, .. } => {
+            TraceKind::Sent { .. } => sent += 1,
+            TraceKind::Lost { why, .. } => {
                 lost += 1;
                 *reasons.entry(why).or_default() += 1;
             }
@@ -272,11 +272,12 @@ fn messages(happenings: &[Happening]) -> Option<Line> {
 }
 
 /// The end of the faults, and the first decision after it.
-fn healing(happenings: &[Happening]) -> Option<Line> {
-    let is_healing = |it: &Happening| matches!(&it.what, What::Mended { links, .. } if links.is_empty());
+fn healing(happenings: &[TraceEvent]) -> Option<Line> {
+    let is_healing =
+        |it: &TraceEvent| matches!(&it.what, TraceKind::Mended { links, .. } if links.is_empty());
     let place = happenings.iter().position(is_healing)?;
     let (before, after) = happenings.split_at(place);
-    let position = |it: &Happening| if let What::Applied { at, .. } = it.what { at } else { 0 };
+    let position = |it: &TraceEvent| if let TraceKind::Applied { at, .. } = it.what { at } else { 0 };
     let highest = before.iter().map(position).max().unwrap_or_default();
     let healed = after.first()?.at;
     let next = after.iter().find(|it| position(it) > highest).map(|it| it.at);
@@ -288,8 +289,8 @@ fn healing(happenings: &[Happening]) -> Option<Line> {
     Some(Line { text, at: Some((healed, next.or_else(|| after.last().map(|it| it.at))?)) })
 }
 
-fn omitted(happenings: &[Happening]) -> Option<Line> {
-    let full = happenings.iter().find(|it| matches!(it.what, What::Omitted(_)))?;
+fn omitted(happenings: &[TraceEvent]) -> Option<Line> {
+    let full = happenings.iter().find(|it| matches!(it.what, TraceKind::Omitted(_)))?;
     let text = format!("The recording was full at {}: {}.", moment(full.at), full.what.text());
     Some(Line { text, at: Some((full.at, full.at)) })
 }
@@ -332,22 +333,22 @@ fn moment(time: Time) -> String {
 mod tests {
     use super::*;
     use crate::faults::FaultKind;
-    use crate::trace::Lasts;
+    use crate::trace::FaultDuration;
 
-    fn happening(millis: u64, node: u64, what: What) -> Happening {
+    fn happening(millis: u64, node: u64, what: TraceKind) -> TraceEvent {
         let node = (node > 0).then_some(NodeId(node));
-        Happening { at: Time(millis * 1_000_000), node, what }
+        TraceEvent { at: Time(millis * 1_000_000), node, what }
     }
 
-    fn stands(millis: u64, node: u64, role: &str, term: u64) -> Happening {
-        happening(millis, node, What::Stands { role: role.to_owned(), term })
+    fn stands(millis: u64, node: u64, role: &str, term: u64) -> TraceEvent {
+        happening(millis, node, TraceKind::Stands { role: role.to_owned(), term })
     }
 
-    fn applied(millis: u64, node: u64, at: u64) -> Happening {
-        happening(millis, node, What::Applied { at, text: "n1#1".to_owned() })
+    fn applied(millis: u64, node: u64, at: u64) -> TraceEvent {
+        happening(millis, node, TraceKind::Applied { at, text: "n1#1".to_owned() })
     }
 
-    fn told(violation: Option<&Violation>, happenings: &[Happening]) -> Story {
+    fn told(violation: Option<&Violation>, happenings: &[TraceEvent]) -> Story {
         let story = tell("raft", violation, happenings, &Timeline::of(happenings));
         assert!(story.lines.len() <= LINES_MAX);
         story
@@ -360,8 +361,11 @@ mod tests {
     /// A run with one crash of the leader: who led, how long none did, and what failed.
     #[test]
     fn a_crash_of_the_leader_is_told() {
-        let killed =
-            What::Injected { kind: FaultKind::Kill, lasts: Lasts::AMoment, text: "is killed".to_owned() };
+        let killed = TraceKind::Injected {
+            kind: FaultKind::Kill,
+            lasts: FaultDuration::AMoment,
+            text: "is killed".to_owned(),
+        };
         let story = told(
             None,
             &[
@@ -369,11 +373,11 @@ mod tests {
                 stands(100, 1, "Leader", 1),
                 applied(150, 1, 1),
                 happening(200, 1, killed),
-                happening(200, 1, What::Down("goes down".to_owned())),
+                happening(200, 1, TraceKind::Down("goes down".to_owned())),
                 stands(1_450, 2, "Leader", 2),
                 applied(1_500, 2, 2),
-                happening(2_200, 1, What::Started("starts".to_owned())),
-                happening(2_500, 2, What::Synced(9)),
+                happening(2_200, 1, TraceKind::Started("starts".to_owned())),
+                happening(2_500, 2, TraceKind::Synced(9)),
             ],
         );
         assert_eq!(story.verdict, "Passed: the cluster kept every promise of raft.");
@@ -403,7 +407,7 @@ mod tests {
         has(&told(None, &[]), "Nothing was ever decided.");
         let equal = told(None, &[stands(0, 1, "Equal", 0), applied(5, 1, 1)]);
         has(&equal, "All replicas are equal: there is no leader, and no election.");
-        let full = told(None, &[happening(3_000, 1, What::Omitted(7))]);
+        let full = told(None, &[happening(3_000, 1, TraceKind::Omitted(7))]);
         has(&full, "The recording was full at 3.00 s: 7 events after this one are not recorded.");
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_core::{NodeId, Time};
 
 use crate::faults::FaultKind;
-use crate::trace::{Happening, Lasts, Links, What};
+use crate::trace::{FaultDuration, Links, TraceEvent, TraceKind};
 
 /// The spans of a recorded run.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -17,16 +17,16 @@ pub struct Timeline {
     /// Whether this protocol has leaders at all.
     pub has_leaders: bool,
     /// The leaders, one after the other.
-    pub reigns: Vec<Standing>,
+    pub reigns: Vec<RolePeriod>,
     /// The roles of all replicas, by time; none while a replica is down.
-    pub standings: Vec<Standing>,
+    pub roles: Vec<RolePeriod>,
     /// The injected faults, by time.
-    pub faults: Vec<Lasting>,
+    pub faults: Vec<FaultPeriod>,
 }
 
 /// A replica's role for a while.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Standing {
+pub struct RolePeriod {
     /// The replica.
     pub node: NodeId,
     /// Its role.
@@ -41,7 +41,7 @@ pub struct Standing {
 
 /// An injected fault.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Lasting {
+pub struct FaultPeriod {
     /// The replica, unless it concerns several.
     pub node: Option<NodeId>,
     /// Its kind.
@@ -55,50 +55,50 @@ pub struct Lasting {
 impl Timeline {
     /// Reads the spans from the events of a run.
     #[must_use]
-    pub fn of(happenings: &[Happening]) -> Timeline {
+    pub fn of(happenings: &[TraceEvent]) -> Timeline {
         let end = happenings.iter().map(|it| it.at).max().unwrap_or(Time::ZERO);
         let mut nodes: BTreeSet<NodeId> = happenings.iter().filter_map(|it| it.node).collect();
         let mut timeline = Timeline { end, has_leaders: true, ..Timeline::default() };
-        let mut standing: BTreeMap<NodeId, usize> = BTreeMap::new();
+        let mut current: BTreeMap<NodeId, usize> = BTreeMap::new();
         let mut cut: Vec<(&Links, usize)> = Vec::new();
         let mut leader = None;
         for happening in happenings {
             let (at, node) = (happening.at, happening.node);
             match (&happening.what, node) {
-                (What::Sent { to, .. }, _) => _ = nodes.insert(*to),
-                (What::Stands { role, term }, Some(node)) => {
+                (TraceKind::Sent { to, .. }, _) => _ = nodes.insert(*to),
+                (TraceKind::Stands { role, term }, Some(node)) => {
                     timeline.has_leaders &= !LEADERLESS.contains(&role.as_str());
-                    let place = timeline.standings.len();
-                    timeline.standings.push(Standing {
+                    let place = timeline.roles.len();
+                    timeline.roles.push(RolePeriod {
                         node,
                         role: role.clone(),
                         term: *term,
                         from: at,
                         to: end,
                     });
-                    if let Some(before) = standing.insert(node, place) {
-                        timeline.standings[before].to = at;
+                    if let Some(before) = current.insert(node, place) {
+                        timeline.roles[before].to = at;
                     }
-                    timeline.crown(&standing, &mut leader, at);
+                    timeline.crown(&current, &mut leader, at);
                 }
-                (What::Down(_), Some(node)) => {
-                    if let Some(before) = standing.remove(&node) {
-                        timeline.standings[before].to = at;
+                (TraceKind::Down(_), Some(node)) => {
+                    if let Some(before) = current.remove(&node) {
+                        timeline.roles[before].to = at;
                     }
-                    timeline.crown(&standing, &mut leader, at);
+                    timeline.crown(&current, &mut leader, at);
                 }
-                (What::Injected { kind, lasts, .. }, _) => {
+                (TraceKind::Injected { kind, lasts, .. }, _) => {
                     let to = match lasts {
-                        Lasts::AMoment => at,
-                        Lasts::Until(to) => (*to).min(end),
-                        Lasts::UntilMended(links) => {
+                        FaultDuration::AMoment => at,
+                        FaultDuration::Until(to) => (*to).min(end),
+                        FaultDuration::UntilMended(links) => {
                             cut.push((links, timeline.faults.len()));
                             end
                         }
                     };
-                    timeline.faults.push(Lasting { node, kind: *kind, from: at, to });
+                    timeline.faults.push(FaultPeriod { node, kind: *kind, from: at, to });
                 }
-                (What::Mended { links, .. }, _) => {
+                (TraceKind::Mended { links, .. }, _) => {
                     let mended = |(other, _): &(&Links, usize)| links.is_empty() || *other == links;
                     for (_, fault) in cut.extract_if(.., |entry| mended(entry)) {
                         timeline.faults[fault].to = at;
@@ -112,9 +112,9 @@ impl Timeline {
     }
 
     /// Finds the present leader: of those that take themselves for one, the one with the highest term.
-    fn crown(&mut self, standing: &BTreeMap<NodeId, usize>, leader: &mut Option<usize>, at: Time) {
-        let leading = standing.values().copied().filter(|place| is_leader(&self.standings[*place].role));
-        let now = leading.max_by_key(|place| (self.standings[*place].term, *place));
+    fn crown(&mut self, current: &BTreeMap<NodeId, usize>, leader: &mut Option<usize>, at: Time) {
+        let leading = current.values().copied().filter(|place| is_leader(&self.roles[*place].role));
+        let now = leading.max_by_key(|place| (self.roles[*place].term, *place));
         if now == *leader {
             return;
         }
@@ -122,7 +122,7 @@ impl Timeline {
             last.to = at;
         }
         if let Some(place) = now {
-            self.reigns.push(Standing { from: at, ..self.standings[place].clone() });
+            self.reigns.push(RolePeriod { from: at, ..self.roles[place].clone() });
         }
         *leader = now;
     }
@@ -153,12 +153,12 @@ mod tests {
         Time(millis * 1_000_000)
     }
 
-    fn happening(millis: u64, node: u64, what: What) -> Happening {
-        Happening { at: at(millis), node: (node > 0).then_some(NodeId(node)), what }
+    fn happening(millis: u64, node: u64, what: TraceKind) -> TraceEvent {
+        TraceEvent { at: at(millis), node: (node > 0).then_some(NodeId(node)), what }
     }
 
-    fn stands(millis: u64, node: u64, role: &str, term: u64) -> Happening {
-        happening(millis, node, What::Stands { role: role.to_owned(), term })
+    fn stands(millis: u64, node: u64, role: &str, term: u64) -> TraceEvent {
+        happening(millis, node, TraceKind::Stands { role: role.to_owned(), term })
     }
 
     /// A newer leader takes over from one that still believes to lead; a crash ends a reign, a restart does not
@@ -170,15 +170,15 @@ mod tests {
             stands(100, 1, "Leader", 1),
             stands(300, 2, "Leader", 2),
             stands(400, 1, "Follower", 2),
-            happening(500, 2, What::Down("goes down".to_owned())),
+            happening(500, 2, TraceKind::Down("goes down".to_owned())),
             stands(700, 2, "Follower", 2),
             stands(900, 3, "Leader", 3),
-            happening(1000, 3, What::Synced(1)),
+            happening(1000, 3, TraceKind::Synced(1)),
         ]);
         let reigns: Vec<_> = timeline.reigns.iter().map(|it| (it.node.0, it.from, it.to)).collect();
         assert_eq!(reigns, [(1, at(100), at(300)), (2, at(300), at(500)), (3, at(900), at(1000))]);
         assert_eq!(timeline.interregnums(), [(at(0), at(100)), (at(500), at(900))]);
-        let second: Vec<_> = timeline.standings.iter().filter(|it| it.node == NodeId(2)).collect();
+        let second: Vec<_> = timeline.roles.iter().filter(|it| it.node == NodeId(2)).collect();
         assert_eq!((second[0].to, second[1].from), (at(500), at(700)));
     }
 
@@ -187,15 +187,15 @@ mod tests {
     fn faults_last() {
         let links = |from, to| vec![(NodeId(from), NodeId(to))];
         let begins = |millis, kind, lasts| {
-            happening(millis, 0, What::Injected { kind, lasts, text: "a fault".to_owned() })
+            happening(millis, 0, TraceKind::Injected { kind, lasts, text: "a fault".to_owned() })
         };
         let timeline = Timeline::of(&[
-            begins(1, FaultKind::Partition, Lasts::UntilMended(links(1, 2))),
-            begins(2, FaultKind::Partition, Lasts::UntilMended(links(2, 1))),
-            begins(3, FaultKind::Pause, Lasts::Until(at(900))),
-            begins(4, FaultKind::Kill, Lasts::AMoment),
-            happening(5, 0, What::Mended { links: links(1, 2), text: "mended".to_owned() }),
-            happening(9, 1, What::Synced(1)),
+            begins(1, FaultKind::Partition, FaultDuration::UntilMended(links(1, 2))),
+            begins(2, FaultKind::Partition, FaultDuration::UntilMended(links(2, 1))),
+            begins(3, FaultKind::Pause, FaultDuration::Until(at(900))),
+            begins(4, FaultKind::Kill, FaultDuration::AMoment),
+            happening(5, 0, TraceKind::Mended { links: links(1, 2), text: "mended".to_owned() }),
+            happening(9, 1, TraceKind::Synced(1)),
         ]);
         let ends: Vec<Time> = timeline.faults.iter().map(|fault| fault.to).collect();
         assert_eq!(ends, [at(5), at(9), at(9), at(4)]);

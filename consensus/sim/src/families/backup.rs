@@ -109,8 +109,8 @@ impl Family for Simulated<PrimaryBackup> {
         format!("view {number}")
     }
 
-    fn standing(protocol: &PrimaryBackup) -> (Role, u64) {
-        protocol.standing()
+    fn role_and_term(protocol: &PrimaryBackup) -> (Role, u64) {
+        protocol.role_and_term()
     }
 
     fn log(protocol: &PrimaryBackup, entries: &mut Vec<LogEntry>) {

@@ -30,7 +30,7 @@ impl Family for Simulated<MultiPaxos> {
     }
 
     fn forgot(promised: &Promise, protocol: &MultiPaxos) -> Option<String> {
-        let (_, now) = Self::standing(protocol);
+        let (_, now) = Self::role_and_term(protocol);
         if now < promised.term {
             return Some(format!("it has promised ballot {}, and is in ballot {now}", promised.term));
         }
@@ -72,8 +72,8 @@ impl Family for Simulated<MultiPaxos> {
         format!("ballot {}", number / BALLOTS_PER_ROUND)
     }
 
-    fn standing(protocol: &MultiPaxos) -> (Role, u64) {
-        let (role, ballot) = protocol.standing();
+    fn role_and_term(protocol: &MultiPaxos) -> (Role, u64) {
+        let (role, ballot) = protocol.role_and_term();
         (role, number(ballot))
     }
 

@@ -59,8 +59,8 @@ impl Family for Simulated<Paxos> {
         options.patience * 10
     }
 
-    fn standing(protocol: &Paxos) -> (Role, u64) {
-        protocol.standing()
+    fn role_and_term(protocol: &Paxos) -> (Role, u64) {
+        protocol.role_and_term()
     }
 }
 

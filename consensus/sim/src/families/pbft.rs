@@ -33,7 +33,7 @@ impl Family for Simulated<Pbft> {
     }
 
     fn forgot(promised: &Promise, protocol: &Pbft) -> Option<String> {
-        let (_, now) = protocol.standing();
+        let (_, now) = protocol.role_and_term();
         let view = promised.term;
         if now.0 < view {
             return Some(format!("it took part in view {view}, and is in {now:?}"));
@@ -87,8 +87,8 @@ impl Family for Simulated<Pbft> {
         format!("view {number}")
     }
 
-    fn standing(protocol: &Pbft) -> (Role, u64) {
-        let (role, view) = protocol.standing();
+    fn role_and_term(protocol: &Pbft) -> (Role, u64) {
+        let (role, view) = protocol.role_and_term();
         (role, view.0)
     }
 

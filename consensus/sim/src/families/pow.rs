@@ -82,7 +82,7 @@ impl Family for Simulated<Pow> {
         protocol.examine()
     }
 
-    fn standing(protocol: &Pow) -> (Role, u64) {
+    fn role_and_term(protocol: &Pow) -> (Role, u64) {
         (Role::Miner, protocol.switches())
     }
 

@@ -23,14 +23,14 @@ impl Family for Simulated<Raft> {
             Message::HeartbeatAck { term, durable, .. } if *durable > Index::ZERO => (*term, Some(*durable)),
             _ => return None,
         };
-        let (_, now) = sender.standing();
+        let (_, now) = sender.role_and_term();
         // In a later term the log may differ by now.
         let held = holds.filter(|_| now == term).and_then(|at| Some((at, sender.term_at(at)?.0)));
         Some(Promise { place: None, term: term.0, holds: held })
     }
 
     fn forgot(promised: &Promise, protocol: &Raft) -> Option<String> {
-        let (_, now) = protocol.standing();
+        let (_, now) = protocol.role_and_term();
         if now.0 < promised.term {
             return Some(format!("it took part in term {}, and is back in term {}", promised.term, now.0));
         }
@@ -89,8 +89,8 @@ impl Family for Simulated<Raft> {
         if options.pre_vote && options.check_quorum { Disruption::Harmless } else { Disruption::Harmful }
     }
 
-    fn standing(protocol: &Raft) -> (Role, u64) {
-        let (role, term) = protocol.standing();
+    fn role_and_term(protocol: &Raft) -> (Role, u64) {
+        let (role, term) = protocol.role_and_term();
         (role, term.0)
     }
 

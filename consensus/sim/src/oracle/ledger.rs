@@ -26,7 +26,7 @@ pub enum Judging {
 #[derive(Clone, Debug)]
 struct Submitted {
     payload: u64,
-    fate: Fate,
+    fate: CommandState,
     /// Whether its client got a reply.
     acknowledged: bool,
     /// What its replica had applied when it was submitted, without a total order: its client may have seen
@@ -35,7 +35,7 @@ struct Submitted {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum CommandState {
     Open,
     Decided,
     Refused,
@@ -132,13 +132,13 @@ impl Ledger {
     /// A member proposes a command: a refused one again, or a new one that continues the numbers of its origin.
     pub fn submit(&mut self, id: CommandId, payload: u64) {
         if let Some(known) = self.submitted(id) {
-            assert_eq!(known.fate, Fate::Refused, "{id:?} is proposed again without a refusal");
-            known.fate = Fate::Open;
+            assert_eq!(known.fate, CommandState::Refused, "{id:?} is proposed again without a refusal");
+            known.fate = CommandState::Open;
             return;
         }
         let numbers = self.submitted.entry(id.origin).or_default();
         assert_eq!(numbers.len() as u64 + 1, id.number, "commands are numbered without gaps");
-        numbers.push(Submitted { payload, fate: Fate::Open, acknowledged: false, seen: None });
+        numbers.push(Submitted { payload, fate: CommandState::Open, acknowledged: false, seen: None });
     }
 
     /// Records what the replica of a submitted command had applied.
@@ -168,7 +168,7 @@ impl Ledger {
 
     /// Whether the last attempt at a command was refused.
     pub fn is_refused(&mut self, id: CommandId) -> bool {
-        self.submitted(id).is_some_and(|submitted| submitted.fate == Fate::Refused)
+        self.submitted(id).is_some_and(|submitted| submitted.fate == CommandState::Refused)
     }
 
     /// A replica reports that a command was not decided and never will be.
@@ -177,10 +177,10 @@ impl Ledger {
     /// If it was decided.
     pub fn refuse(&mut self, id: CommandId) -> Result<(), Broken> {
         let Some(submitted) = self.submitted(id) else { return Ok(()) };
-        if submitted.fate == Fate::Decided {
+        if submitted.fate == CommandState::Decided {
             return Err(("validity", format!("{id:?} was refused, but it is decided")));
         }
-        submitted.fate = Fate::Refused;
+        submitted.fate = CommandState::Refused;
         Ok(())
     }
 
@@ -238,13 +238,13 @@ impl Ledger {
         }
         match submitted.fate {
             // With sets, every replica applies every command once, which its own state machine checks.
-            Fate::Decided if judging == Judging::Sets => Ok(()),
-            Fate::Decided => {
+            CommandState::Decided if judging == Judging::Sets => Ok(()),
+            CommandState::Decided => {
                 Err(("integrity", format!("{node:?} applies {id:?} at {:?} for the second time", applied.at)))
             }
-            Fate::Refused => Err(("validity", format!("{node:?} applies {id:?}, which was refused"))),
-            Fate::Open => {
-                submitted.fate = Fate::Decided;
+            CommandState::Refused => Err(("validity", format!("{node:?} applies {id:?}, which was refused"))),
+            CommandState::Open => {
+                submitted.fate = CommandState::Decided;
                 self.different += usize::from(judging == Judging::Sets);
                 Ok(())
             }

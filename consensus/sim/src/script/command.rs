@@ -7,7 +7,7 @@ use bytes::Bytes;
 use synod_core::{Change, Command, Described, Hint, Index, Members, NodeId, Order, Protocol, Status, Time};
 
 use super::cluster::{Cluster, show_members};
-use super::lies::Bend;
+use super::lies::Falsifier;
 use super::line::{CommandLine, ScriptError, parse_node};
 use super::packets::{deliver_due, sync_all};
 use crate::family::{Family, Finality};
@@ -20,7 +20,7 @@ pub struct Runner<P: Protocol> {
     cluster: Option<Cluster<P>>,
     order: Order,
     options: OptionParser<P>,
-    bend: Option<Bend<P::Message>>,
+    bend: Option<Falsifier<P::Message>>,
     finality: fn(&P::Options) -> Finality,
     inputs_max: u64,
     hash: u64,
@@ -52,7 +52,7 @@ impl<P: Protocol> Runner<P> {
 
     /// Lets scripts have liars, which lie in this way.
     #[must_use]
-    pub fn with_lies(self, bend: Bend<P::Message>) -> Self {
+    pub fn with_lies(self, bend: Falsifier<P::Message>) -> Self {
         Runner { bend: Some(bend), ..self }
     }
 
@@ -97,7 +97,7 @@ impl<P: Protocol> Runner<P> {
             line.run(cluster)?;
         }
         let Some(cluster) = &mut self.cluster else { return Ok(()) };
-        // Replicas whose deliveries may be taken back differ for a while.
+        // Replicas whose deliveries may be rolled back differ for a while.
         let is_final = (self.finality)(&cluster.options) == Finality::Certain;
         if let Some(disagreement) = cluster.disagreement(self.order).filter(|_| is_final) {
             return Err(line.wrong(0, &format!("agreement is violated: {disagreement}")));

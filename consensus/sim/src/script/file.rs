@@ -108,10 +108,10 @@ pub fn check_file<P: Protocol>(path: &Path, order: Order, options: OptionParser<
     );
 }
 
-/// Checks every `*.trace` file of a folder and returns their number.
+/// Checks every `*.trace` file of a directory and returns their number.
 ///
 /// # Panics
-/// As [`check_file`], and if the folder contains none.
+/// As [`check_file`], and if the directory contains none.
 pub fn check_folder<P: Protocol>(folder: &Path, order: Order, options: OptionParser<P>) -> usize {
     let entries = std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut paths: Vec<_> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();

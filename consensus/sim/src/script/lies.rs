@@ -9,16 +9,16 @@ use crate::byzantine::{Lie, SharedInbox};
 use crate::packet::show_packet;
 
 /// Returns the false message that a liar sends instead of this one, if there is one.
-pub type Bend<M> = fn(&M, Lie<'_, M>, &mut Rng) -> Option<M>;
+pub type Falsifier<M> = fn(&M, Lie<'_, M>, &mut Rng) -> Option<M>;
 
 /// The liars of a cluster, and what they know.
 pub struct Liars<M> {
     /// The replicas that lie at present.
     pub nodes: BTreeSet<NodeId>,
     /// How they lie; `None` for protocols that tolerate no liars.
-    pub bend: Option<Bend<M>>,
+    pub bend: Option<Falsifier<M>>,
     /// The latest lies.
-    pub told: VecDeque<Told>,
+    pub told: VecDeque<ToldLie>,
     heard: SharedInbox<M>,
     rng: Rng,
 }
@@ -28,7 +28,7 @@ const TOLD_MAX: usize = 30;
 
 /// A lie: who told whom what.
 #[derive(Clone, Debug)]
-pub struct Told {
+pub struct ToldLie {
     /// The liar.
     pub from: NodeId,
     /// The receiver.
@@ -76,7 +76,7 @@ impl<M: Clone + std::fmt::Debug> Liars<M> {
         if self.told.len() == TOLD_MAX {
             self.told.pop_front();
         }
-        self.told.push_back(Told { from, to, said, truth: truth.clone() });
+        self.told.push_back(ToldLie { from, to, said, truth: truth.clone() });
         Some((lie, truth))
     }
 }

@@ -55,6 +55,6 @@ mod packets;
 pub use cluster::{Cluster, Flight};
 pub use command::{OptionParser, Runner};
 pub use file::{check_file, check_folder, plain, replay, replay_with_hash};
-pub use lies::{Bend, Liars, Told};
+pub use lies::{Falsifier, Liars, ToldLie};
 pub use line::ScriptError;
 pub use synod_core::Order;

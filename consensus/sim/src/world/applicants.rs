@@ -14,7 +14,7 @@ use crate::family::Family;
 use crate::faults::{Cue, FaultKind};
 use crate::network::NODES_MAX;
 use crate::subject::Subject;
-use crate::trace::{Lasts, What};
+use crate::trace::{FaultDuration, TraceKind};
 
 /// How often a request to scale is repeated.
 const SCALE_REPEATS: u32 = 24;
@@ -38,7 +38,7 @@ impl<F: Family, S: Subject> World<F, S> {
         if self.nodes.len() + 2 >= if self.operator.is_some() { NODES_MAX } else { MACHINES_MAX } {
             return;
         }
-        self.fault(Some(id), FaultKind::Wipe, Lasts::AMoment, || {
+        self.fault(Some(id), FaultKind::Wipe, FaultDuration::AMoment, || {
             "the disk is replaced by an empty one".to_owned()
         });
         if self.node(id).has_published && self.operator.is_none() && self.rng.chance(0.25) {
@@ -73,7 +73,9 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Asks for a cluster of some of these voters.
     pub(super) fn scale_down(&mut self, members: &Members, draw: u64) {
         let kept: Vec<NodeId> = members.voters.iter().copied().skip(1 + draw as usize % 2).collect();
-        self.fault(None, FaultKind::Members, Lasts::AMoment, || format!("the cluster is scaled to {kept:?}"));
+        self.fault(None, FaultKind::Members, FaultDuration::AMoment, || {
+            format!("the cluster is scaled to {kept:?}")
+        });
         let urls = kept.into_iter().flat_map(|id| self.node(id).urls()).collect();
         self.step_applicant(Step::Scale(urls, SCALE_REPEATS));
     }
@@ -90,7 +92,8 @@ impl<F: Family, S: Subject> World<F, S> {
             }
             Step::Return(id) if self.epoch == 0 => {
                 self.detach(self.occupant(id));
-                self.recorder.note(self.now, Some(id), || What::Fault("its old disk is back".to_owned()));
+                self.recorder
+                    .note(self.now, Some(id), || TraceKind::Fault("its old disk is back".to_owned()));
                 let node = self.node(id);
                 node.health = Health::Fine;
                 let address = node.address;
@@ -130,7 +133,7 @@ impl<F: Family, S: Subject> World<F, S> {
     fn ask_leaders(&mut self, request: &MemberRequest) {
         for id in (1..=self.nodes.len() as u64).map(NodeId) {
             let leads =
-                self.node(id).running.as_ref().is_some_and(|it| it.member.standing().leader == Some(id));
+                self.node(id).running.as_ref().is_some_and(|it| it.member.status().leader == Some(id));
             if leads && self.paused(id).is_none() {
                 self.with(id, |member, now| member.request(now, request.clone(), None));
             }

@@ -13,7 +13,7 @@ use crate::family::{Family, Reads, Sessions};
 use crate::machine::Auditable as _;
 use crate::oracle::ledger::Judging;
 use crate::subject::{RecordOf, ReplyOf, Route, Subject};
-use crate::trace::What;
+use crate::trace::TraceKind;
 
 /// Two clients that become active after each election and send a few requests in a row: one writes to the new
 /// leader, one reads from the previous one. Stale reads of a deposed leader happen in these milliseconds, and
@@ -143,7 +143,7 @@ impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn ask(&mut self, client: usize, id: NodeId, ask: S::Ask) {
         let now = self.now;
         let turn = self.clients.begin(client, now, id, ask.clone());
-        self.recorder.note(now, Some(id), || What::Client(format!("client {client} asks {ask:?}")));
+        self.recorder.note(now, Some(id), || TraceKind::Client(format!("client {client} asks {ask:?}")));
         let give_up = Event::GiveUp { client, turn };
         let patience = if self.is_loyal(client) || self.passers.has(client) {
             self.plan.election / 2
@@ -211,7 +211,9 @@ impl<F: Family, S: Subject> World<F, S> {
             Answered::Released(ticket, _) => (ticket, Ended::Refused),
             Answered::Responded(None, outcome) => {
                 self.counts.changes_granted += u64::from(outcome == Ok(MemberReply::Changed));
-                return self.recorder.note(self.now, Some(id), || What::Note(format!("answers {outcome:?}")));
+                return self
+                    .recorder
+                    .note(self.now, Some(id), || TraceKind::Note(format!("answers {outcome:?}")));
             }
             Answered::Responded(Some(ticket), Ok(MemberReply::Lives { .. })) => {
                 return self.serve(id, ticket);
@@ -245,7 +247,7 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Handles the end of an operation: checks its reply, and schedules the client's next one.
     pub(super) fn after(&mut self, client: usize, record: RecordOf<S>) {
         self.recorder.note(self.now, Some(record.node), || {
-            What::Client(format!("client {client} hears {:?} to {:?}", record.ended, record.ask))
+            TraceKind::Client(format!("client {client} hears {:?} to {:?}", record.ended, record.ask))
         });
         self.subject.completed(client, &record);
         self.poll_subject();

@@ -14,7 +14,7 @@ use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 use crate::swarm::Changes;
-use crate::trace::What;
+use crate::trace::TraceKind;
 
 /// A connection closes after this many pings in a row without an answer.
 const SILENT_PINGS: u32 = 5;
@@ -205,8 +205,9 @@ impl<F: Family, S: Subject> World<F, S> {
                 self.with(from, |member, now| member.link(now, to, LinkEvent::Up(level)));
             }
             Stage::Answer(Err(rejection)) => {
-                self.recorder
-                    .note(self.now, Some(to), || What::Note(format!("refuses a connection: {rejection}")));
+                self.recorder.note(self.now, Some(to), || {
+                    TraceKind::Note(format!("refuses a connection: {rejection}"))
+                });
                 self.redial(from, to, backoff);
                 if rejection == Rejection::Removed(from) {
                     self.with(from, |member, now| member.link(now, to, LinkEvent::Removed));

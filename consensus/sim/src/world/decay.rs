@@ -19,7 +19,7 @@ use crate::disk::{Loss, SimDisk};
 use crate::family::{Family, Finality};
 use crate::faults::FaultKind;
 use crate::subject::Subject;
-use crate::trace::Lasts;
+use crate::trace::FaultDuration;
 
 /// A batch of a log on disk.
 #[derive(Clone, Debug)]
@@ -155,7 +155,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 .promised
                 .retain(|it| it.place.is_none() && it.holds.is_some_and(|(at, _)| at <= decided));
         }
-        self.fault(Some(id), FaultKind::Decay, Lasts::AMoment, || {
+        self.fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, || {
             "its files are changed, truncated or deleted".to_owned()
         });
     }
@@ -222,7 +222,7 @@ impl<F: Family, S: Subject> World<F, S> {
             files(&disk, prefix).iter().filter(|_| loses_state).for_each(|file| spoil(&disk, file, rng));
             let state = if loses_state { ", and so is its state" } else { "" };
             let text = || format!("{} batches of its log are damaged{state}", flips.len());
-            self.fault(Some(id), FaultKind::Decay, Lasts::AMoment, text);
+            self.fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, text);
         }
     }
 
@@ -239,7 +239,7 @@ impl<F: Family, S: Subject> World<F, S> {
         };
         self.disk(id).flip(file, any_bit(range, rng));
         self.node(id).is_decayed = true;
-        self.fault(Some(id), FaultKind::Decay, Lasts::AMoment, || {
+        self.fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, || {
             format!("a bit of {file} flips while it runs")
         });
         match self.scrub(id) {

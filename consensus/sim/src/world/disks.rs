@@ -11,7 +11,7 @@ use crate::family::Family;
 use crate::faults::Cue;
 use crate::machine::mix;
 use crate::subject::Subject;
-use crate::trace::What;
+use crate::trace::TraceKind;
 
 /// The idle time after which the log writes a mark.
 const MARK_AFTER: Duration = Duration::from_millis(20);
@@ -93,15 +93,15 @@ impl<F: Family, S: Subject> World<F, S> {
             match &notice {
                 DiskEvent::Durable(Lsn(number)) | DiskEvent::Checkpointed(_, Lsn(number)) => {
                     self.hash = mix(self.hash, *number);
-                    self.recorder.note(now, Some(id), || What::Synced(*number));
+                    self.recorder.note(now, Some(id), || TraceKind::Synced(*number));
                 }
                 DiskEvent::Saved(snapshot) => {
                     self.counts.saved += 1;
-                    self.recorder.note(now, Some(id), || What::Note(format!("saved {snapshot:?}")));
+                    self.recorder.note(now, Some(id), || TraceKind::Note(format!("saved {snapshot:?}")));
                 }
                 DiskEvent::Installed(.., snapshot) => {
                     self.counts.installed += 1;
-                    self.recorder.note(now, Some(id), || What::Note(format!("received {snapshot:?}")));
+                    self.recorder.note(now, Some(id), || TraceKind::Note(format!("received {snapshot:?}")));
                     installed = true;
                 }
                 DiskEvent::SaveFailed | DiskEvent::Staged(..) | DiskEvent::StageFailed(..) => {}

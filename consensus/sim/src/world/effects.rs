@@ -14,7 +14,7 @@ use crate::faults::{Cue, Side};
 use crate::machine::Auditable as _;
 use crate::machine::{Applied, mix};
 use crate::subject::Subject;
-use crate::trace::What;
+use crate::trace::TraceKind;
 
 /// The writes that may wait for a disk beyond what a member's limit allows: those that its own timers cause.
 const QUEUE_SLACK: usize = 64;
@@ -72,7 +72,7 @@ impl<F: Family, S: Subject> World<F, S> {
         let node = &mut self.nodes[id.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
         std::mem::swap(&mut self.trail, &mut running.member.machine_mut().trail);
-        let (role, term) = F::standing(running.replica().protocol());
+        let (role, term) = F::role_and_term(running.replica().protocol());
         let changed = (role, term) != (running.role, running.term);
         (running.role, running.term) = (role, term);
         let is_liar = self.plan.liars.contains(&id);
@@ -94,7 +94,7 @@ impl<F: Family, S: Subject> World<F, S> {
             self.hash = mix(self.hash, applied.chain);
             if self.recorder.is_on() {
                 let (at, text) = (applied.at.0, format!("{:?}", applied.id));
-                self.recorder.note(self.now, Some(id), || What::Applied { at, text });
+                self.recorder.note(self.now, Some(id), || TraceKind::Applied { at, text });
             }
             if is_liar {
                 continue;
@@ -116,7 +116,7 @@ impl<F: Family, S: Subject> World<F, S> {
         let applied = !trail.is_empty();
         trail.clear();
         self.trail = trail;
-        self.judge_standing(id);
+        self.judge_leadership(id);
         if applied {
             self.judge_addresses(id);
         }
@@ -131,7 +131,7 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         if changed {
             self.stir(term << 8 | role as u64);
-            self.recorder.note(self.now, Some(id), || What::Stands { role: format!("{role:?}"), term });
+            self.recorder.note(self.now, Some(id), || TraceKind::Stands { role: format!("{role:?}"), term });
             if matches!(role, Role::Leader | Role::Primary) {
                 if let Some((_, before, _)) = self.elected.filter(|(_, before, _)| *before != id) {
                     self.deposed = Some(before);
@@ -157,7 +157,7 @@ impl<F: Family, S: Subject> World<F, S> {
     /// some correct replica has had or will reach. The ledger only holds what correct replicas applied: a liar
     /// may be the first to learn of a decision, and restart from a snapshot after it before the others have
     /// learned of it.
-    pub(super) fn judge_standing(&mut self, id: NodeId) {
+    pub(super) fn judge_leadership(&mut self, id: NodeId) {
         if self.plan.liars.contains(&id) {
             return;
         }
@@ -244,24 +244,25 @@ impl<F: Family, S: Subject> World<F, S> {
                     self.ledger.submit(command, payload);
                 }
                 Reported::Refused(command, reason) => {
-                    self.recorder
-                        .note(now, Some(id), || What::Client(format!("refuses {command:?}: {reason:?}")));
+                    self.recorder.note(now, Some(id), || {
+                        TraceKind::Client(format!("refuses {command:?}: {reason:?}"))
+                    });
                     if let Err(broken) = self.ledger.refuse(command) {
                         self.broken(broken);
                     }
                 }
                 Reported::Declined(reason) => {
-                    self.recorder.note(now, Some(id), || What::Note(format!("declines: {reason:?}")));
+                    self.recorder.note(now, Some(id), || TraceKind::Note(format!("declines: {reason:?}")));
                 }
                 Reported::Expiring(command, lease) => {
-                    let text = || What::Note(format!("lease {lease} is over: {command:?} revokes it"));
+                    let text = || TraceKind::Note(format!("lease {lease} is over: {command:?} revokes it"));
                     self.recorder.note(now, Some(id), text);
                     self.subject.expiring(command, lease);
                 }
                 Reported::Configured(at, members) => {
                     self.stir(at.0);
                     self.recorder
-                        .note(now, Some(id), || What::Note(format!("members at {at:?}: {members:?}")));
+                        .note(now, Some(id), || TraceKind::Note(format!("members at {at:?}: {members:?}")));
                     if let Err(broken) = self.ledger.configure(id, at, &members) {
                         self.broken(broken);
                     }
@@ -272,7 +273,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 Reported::Latest(members) => self.start_added(&members),
                 Reported::Published => self.node(id).has_published = true,
                 Reported::Suspicion => {
-                    self.recorder.note(now, Some(id), || What::Note("suspects its leader".to_owned()))
+                    self.recorder.note(now, Some(id), || TraceKind::Note("suspects its leader".to_owned()))
                 }
             }
         }
@@ -300,7 +301,7 @@ impl<F: Family, S: Subject> World<F, S> {
             self.set_peers(id, known, &barred);
         }
         for text in effects.notes.drain(..) {
-            self.recorder.note(self.now, Some(id), || What::Note(text));
+            self.recorder.note(self.now, Some(id), || TraceKind::Note(text));
         }
         for answered in effects.answers.drain(..) {
             self.answer(id, answered);

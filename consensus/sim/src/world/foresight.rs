@@ -23,7 +23,7 @@ use crate::subject::Subject;
 pub(super) const LOOKS_MAX: u32 = 6;
 
 /// The log with which a replica could campaign and vote.
-pub(crate) struct Standing {
+pub(crate) struct Candidacy {
     id: NodeId,
     log: Vec<LogEntry>,
     /// The end of the durable log.
@@ -33,7 +33,7 @@ pub(crate) struct Standing {
     is_new: bool,
 }
 
-impl Standing {
+impl Candidacy {
     /// Term and index of its last entry.
     fn last(&self) -> Option<(u64, u64)> {
         self.log.last().map(|entry| (entry.term, entry.at.0))
@@ -54,8 +54,8 @@ impl Standing {
     }
 
     /// The voters that would vote for it, if they are a majority.
-    fn majority(&self, voters: &BTreeSet<NodeId>, standings: &[&Standing]) -> Option<usize> {
-        let votes = standings.iter().filter(|voter| {
+    fn majority(&self, voters: &BTreeSet<NodeId>, candidacies: &[&Candidacy]) -> Option<usize> {
+        let votes = candidacies.iter().filter(|voter| {
             let known = voter.id == self.id || voter.is_new || voter.last_durable().is_some();
             voters.contains(&voter.id) && known && voter.last_durable() <= self.last()
         });
@@ -74,16 +74,16 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         self.looked = (decided, left - 1);
         let sound = self.nodes.iter().filter(|node| !node.harmed && !self.plan.liars.contains(&node.id));
-        let up: Vec<Standing> = sound.clone().filter_map(|node| self.foreseen(node.id)).collect();
-        let standings: Vec<&Standing> =
+        let up: Vec<Candidacy> = sound.clone().filter_map(|node| self.foreseen(node.id)).collect();
+        let candidacies: Vec<&Candidacy> =
             up.iter().chain(sound.filter_map(|node| node.left.as_ref())).collect();
-        let own = standings.iter().find(|standing| standing.id == leader);
+        let own = candidacies.iter().find(|candidacy| candidacy.id == leader);
         let entry = own.and_then(|own| own.log.iter().rev().find(|entry| entry.at == decided).copied());
         let Some(entry) = entry else { return };
-        for one in standings.iter().filter(|one| one.lacks(&entry) && one.members.is_voter(one.id)) {
+        for one in candidacies.iter().filter(|one| one.lacks(&entry) && one.members.is_voter(one.id)) {
             let Members { voters, outgoing, .. } = &one.members;
-            let Some(votes) = one.majority(voters, &standings) else { continue };
-            if outgoing.is_empty() || one.majority(outgoing, &standings).is_some() {
+            let Some(votes) = one.majority(voters, &candidacies) else { continue };
+            if outgoing.is_empty() || one.majority(outgoing, &candidacies).is_some() {
                 let what = format!(
                     "{leader:?} has decided {decided:?} of term {}, and {:?} could be elected without it, by {votes} of {} voters",
                     entry.term,
@@ -96,7 +96,7 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// The log with which a running replica could campaign and vote.
-    fn foreseen(&self, id: NodeId) -> Option<Standing> {
+    fn foreseen(&self, id: NodeId) -> Option<Candidacy> {
         let running = self.nodes[id.0 as usize - 1].running.as_ref()?;
         // A replica in repair neither campaigns nor votes.
         let protocol =
@@ -106,16 +106,16 @@ impl<F: Family, S: Subject> World<F, S> {
         let members = running.replica().status().members;
         let durable = F::durable(protocol).map_or(Index::ZERO, |(durable, _)| durable);
         let is_new = log.is_empty() && running.replica().applied() == Index::ZERO;
-        Some(Standing { id, log, durable, members, is_new })
+        Some(Candidacy { id, log, durable, members, is_new })
     }
 
     /// Records the durable log of a replica that goes away.
-    pub(super) fn leave_standing(&mut self, id: NodeId) {
+    pub(super) fn remember_candidacy(&mut self, id: NodeId) {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
         let durable = F::durable(running.replica().protocol());
-        self.node(id).left = self.foreseen(id).zip(durable).map(|(mut standing, (durable, members))| {
-            standing.log.retain(|entry| entry.at <= durable);
-            Standing { members, ..standing }
+        self.node(id).left = self.foreseen(id).zip(durable).map(|(mut candidacy, (durable, members))| {
+            candidacy.log.retain(|entry| entry.at <= durable);
+            Candidacy { members, ..candidacy }
         });
     }
 }

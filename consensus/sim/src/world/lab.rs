@@ -104,7 +104,7 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// Removes one cut of one direction.
-    pub fn mend_one_way(&mut self, from: NodeId, to: NodeId) {
+    pub fn heal_one_way(&mut self, from: NodeId, to: NodeId) {
         self.network.mend(from, to);
     }
 
@@ -124,7 +124,7 @@ impl<F: Family, S: Subject> World<F, S> {
         node.harmed = true;
     }
 
-    /// Why a replica stopped for good, if it did.
+    /// Why a replica stopped permanently, if it did.
     #[must_use]
     pub fn stopped(&self, id: NodeId) -> Option<&str> {
         match &self.nodes[id.0 as usize - 1].health {
@@ -134,8 +134,8 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// Repairs all links.
-    pub fn mend_links(&mut self) {
-        self.network.mend_all();
+    pub fn heal_links(&mut self) {
+        self.network.heal_all();
     }
 
     /// A machine's disk.

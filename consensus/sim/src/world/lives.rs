@@ -1,4 +1,4 @@
-//! The lives of a replica: its starts from what its disk holds, its crashes, and its end for good.
+//! The lives of a replica: its starts from what its disk holds, its crashes, and its end permanently.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::faults::FaultKind;
 use crate::machine::Audited;
 use crate::oracle::ledger::Judging;
 use crate::subject::{Start, Subject};
-use crate::trace::{Lasts, What};
+use crate::trace::{FaultDuration, TraceKind};
 
 /// Small, so that logs often start new segments.
 const SEGMENT_BYTES: u64 = 16 << 10;
@@ -101,7 +101,7 @@ impl<F: Family, S: Subject> World<F, S> {
             Err(error) => return self.disk_failed(id, &error),
         };
         if found.fresh && node.has_run {
-            // The server does the same if its folder is empty although the cluster knows the member.
+            // The server does the same if its directory is empty although the cluster knows the member.
             return self
                 .stop(id, "the disk is empty, but this member has run before: it must be added again");
         }
@@ -167,7 +167,7 @@ impl<F: Family, S: Subject> World<F, S> {
         if let Some(what) = forgot.filter(|_| !node.harmed && !is_repairing) {
             return self.broken(("durability", format!("{id:?} has forgotten a promise: {what}")));
         }
-        let (role, term) = F::standing(replica.protocol());
+        let (role, term) = F::role_and_term(replica.protocol());
         node.left = None;
         node.running = Some(Running {
             member,
@@ -186,17 +186,21 @@ impl<F: Family, S: Subject> World<F, S> {
         self.counts.torn += u64::from(found.torn);
         self.recorder.note(now, Some(id), || {
             let torn = if found.torn { ", a torn batch dropped" } else { "" };
-            What::Started(match from {
+            TraceKind::Started(match from {
                 Some(at) => format!("starts from a snapshot at {at:?} and {records} records{torn}"),
                 None => format!("starts from {records} records{torn}"),
             })
         });
-        self.recorder.note(now, Some(id), || What::Stands { role: format!("{role:?}"), term });
+        self.recorder.note(now, Some(id), || TraceKind::Stands { role: format!("{role:?}"), term });
         if self.plan.liars.contains(&id) && self.node(id).life == 1 {
-            let (kind, lasts) = (FaultKind::Byzantine, Lasts::Until(Time(u64::MAX)));
-            self.recorder.note(now, Some(id), || What::Injected { kind, lasts, text: "lies".to_owned() });
+            let (kind, lasts) = (FaultKind::Byzantine, FaultDuration::Until(Time(u64::MAX)));
+            self.recorder.note(now, Some(id), || TraceKind::Injected {
+                kind,
+                lasts,
+                text: "lies".to_owned(),
+            });
         }
-        self.judge_standing(id);
+        self.judge_leadership(id);
         self.let_dial(id);
         self.flush(id);
         self.compare_with_before(id);
@@ -239,7 +243,7 @@ impl<F: Family, S: Subject> World<F, S> {
         let node = self.node(id);
         if let Some(site) = node.disk.died_at() {
             let End { loss, down } = node.end;
-            self.recorder.note(self.now, Some(id), || What::Fault(format!("loses its power {site}")));
+            self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("loses its power {site}")));
             self.crash(id, Some(loss), down);
             return;
         }
@@ -250,7 +254,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 down = down.max(Duration::from_secs(60));
             }
             self.counts.stopped += 1;
-            self.recorder.note(self.now, Some(id), || What::Fault(format!("stops: {error}")));
+            self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("stops: {error}")));
             self.crash(id, Some(Loss::Everything), down);
             let node = self.node(id);
             node.failing = node.disk.is_failing();
@@ -259,11 +263,11 @@ impl<F: Family, S: Subject> World<F, S> {
         self.stop(id, error);
     }
 
-    /// Stops a replica for good, with a specific error.
+    /// Stops a replica permanently, with a specific error.
     pub(super) fn stop(&mut self, id: NodeId, error: &str) {
         let harmed = self.node(id).harmed;
         self.counts.stopped += 1;
-        self.recorder.note(self.now, Some(id), || What::Fault(format!("stops permanently: {error}")));
+        self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("stops permanently: {error}")));
         self.crash(id, Some(Loss::Nothing), Duration::ZERO);
         self.node(id).health = Health::Dead(error.to_owned());
         if !harmed {
@@ -275,7 +279,7 @@ impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn crash(&mut self, id: NodeId, loss: Option<Loss>, down: Duration) {
         let now = self.now;
         self.examine_committed(id);
-        self.leave_standing(id);
+        self.remember_candidacy(id);
         let node = self.node(id);
         // An unsynced note is lost in a power failure.
         node.noted = match (&node.running, loss) {
@@ -295,7 +299,7 @@ impl<F: Family, S: Subject> World<F, S> {
             self.close_all_to(id);
             self.clients.forgotten_by(id);
             self.recorder.note(now, Some(id), || {
-                What::Down(match loss {
+                TraceKind::Down(match loss {
                     Some(loss) => format!("goes down; of what was not synced is lost: {loss:?}"),
                     None => "goes down; its machine stays up".to_owned(),
                 })

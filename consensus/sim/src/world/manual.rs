@@ -150,7 +150,7 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// Role and term of a running replica.
     #[must_use]
-    pub fn standing(&self, id: NodeId) -> Option<(Role, u64)> {
+    pub fn role_and_term(&self, id: NodeId) -> Option<(Role, u64)> {
         let running = self.nodes[id.0 as usize - 1].running.as_ref()?;
         Some((running.role, running.term))
     }

@@ -14,6 +14,7 @@ mod decay;
 mod disks;
 mod effects;
 mod events;
+mod experiment;
 mod foresight;
 mod lab;
 mod lies;
@@ -51,23 +52,22 @@ use crate::machine::{Applied, mix};
 use crate::network::Network;
 use crate::oracle::ledger::{Broken, Judging};
 use crate::oracle::{Leaders, Ledger, Violation};
+pub use crate::plan::PlanOf;
 use crate::subject::Subject;
-use crate::swarm::Plan;
-use crate::trace::{Lasts, Links, Recorder, What};
+use crate::trace::{FaultDuration, Links, Recorder, TraceKind};
 pub use decay::StoredBatch;
 use events::Events;
+pub use experiment::Experiment;
 pub use manual::ReadLevel;
 use node::{Clock, End, Health, Joined, Member, Node};
 pub use operator::Operator;
 use outside::Effects;
 pub use phases::{LIVENESS_ELECTIONS_MAX, Outcome, Recovery};
-pub use stills::{Logs, Observer, Still, UnderWay};
+pub use stills::{Logs, MachineView, Observer, PacketInFlight};
 
 pub use storage::CLUSTER;
 use storage::{DurableLog, Noted};
 
-/// The plan type of a protocol.
-pub type PlanOf<F> = Plan<<<F as Family>::Protocol as Protocol>::Options>;
 type FrozenOf<S> = <<S as Subject>::Machine as synod_core::Machine>::Frozen;
 type MessageOf<F> = <<F as Family>::Protocol as Protocol>::Message;
 
@@ -89,7 +89,7 @@ enum Event<F: Family, S: Subject> {
     Strike { number: usize, node: NodeId },
     Operator,
     Applicant(applicants::Step),
-    Mend(nemesis::Mending),
+    Heal(nemesis::PendingHeal),
 }
 
 enum Body<M> {
@@ -362,15 +362,22 @@ impl<F: Family, S: Subject> World<F, S> {
         &mut self.nodes[id.0 as usize - 1]
     }
 
-    fn fault(&mut self, node: Option<NodeId>, kind: FaultKind, lasts: Lasts, text: impl FnOnce() -> String) {
+    fn fault(
+        &mut self,
+        node: Option<NodeId>,
+        kind: FaultKind,
+        lasts: FaultDuration,
+        text: impl FnOnce() -> String,
+    ) {
         *self.counts.faults.entry(kind).or_default() += 1;
-        self.recorder.note(self.now, node, || What::Injected { kind, lasts, text: text() });
+        self.recorder.note(self.now, node, || TraceKind::Injected { kind, lasts, text: text() });
     }
 
     fn broken(&mut self, broken: Broken) {
         let (property, what) = broken;
         if self.violation.is_none() {
-            self.recorder.note(self.now, None, || What::Violated(format!("{property} is violated: {what}")));
+            self.recorder
+                .note(self.now, None, || TraceKind::Violated(format!("{property} is violated: {what}")));
             self.violation = Some(Violation { property, what, at: self.now });
         }
     }
@@ -412,7 +419,7 @@ impl<F: Family, S: Subject> World<F, S> {
             Event::Strike { number, node } => self.carry_out(number, Some(node)),
             Event::Operator => self.look_in(),
             Event::Applicant(step) => self.step_applicant(step),
-            Event::Mend(mending) => self.mend(mending),
+            Event::Heal(heal) => self.mend(heal),
         }
     }
 

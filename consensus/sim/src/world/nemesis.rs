@@ -12,15 +12,15 @@ use crate::faults::{Cue, Fault, FaultKind, Target, Until};
 use crate::network::NODES_MAX;
 use crate::partition::Shape;
 use crate::subject::Subject;
-use crate::trace::{Lasts, Links, What};
+use crate::trace::{FaultDuration, Links, TraceKind};
 
 /// The end of a temporary fault; void if all faults were healed in between.
-pub(super) struct Mending {
+pub(super) struct PendingHeal {
     epoch: u64,
-    what: Mend,
+    what: Heal,
 }
 
-enum Mend {
+enum Heal {
     Links(Links),
     /// The cuts of this fault, unless a leader was elected since.
     Apart(usize),
@@ -62,9 +62,9 @@ impl<F: Family, S: Subject> World<F, S> {
         (!up.is_empty()).then(|| up[(draw % up.len() as u64) as usize])
     }
 
-    fn later(&mut self, after: Duration, what: Mend) {
+    fn later(&mut self, after: Duration, what: Heal) {
         let epoch = self.epoch;
-        self.events.push(self.now + after, Event::Mend(Mending { epoch, what }));
+        self.events.push(self.now + after, Event::Heal(PendingHeal { epoch, what }));
     }
 
     /// A fault is due: it starts, or waits for its cue.
@@ -82,7 +82,7 @@ impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn cue(&mut self, cue: Cue, node: NodeId) {
         if cue == Cue::Lead {
             for (_, after, cuts) in std::mem::take(&mut self.fallen_apart) {
-                self.later(after, Mend::Links(cuts));
+                self.later(after, Heal::Links(cuts));
             }
         }
         for _ in 0..STRIKES_MAX {
@@ -116,19 +116,19 @@ impl<F: Family, S: Subject> World<F, S> {
                 if cuts.is_empty() {
                     return;
                 }
-                self.fault(None, kind, Lasts::UntilMended(cuts.clone()), || {
+                self.fault(None, kind, FaultDuration::UntilMended(cuts.clone()), || {
                     format!("partition, {}: cut {cuts:?} for {lasts:?}", shape.name())
                 });
                 self.cut_all(shape, &cuts);
                 match until {
                     _ if shape == Shape::Flapping => {
-                        self.later(lasts / 8, Mend::Flap(cuts, Phase::Cut, 7, lasts / 8));
+                        self.later(lasts / 8, Heal::Flap(cuts, Phase::Cut, 7, lasts / 8));
                     }
                     Until::Lead => {
                         self.fallen_apart.push((number, lasts / 8, cuts));
-                        self.later(lasts, Mend::Apart(number));
+                        self.later(lasts, Heal::Apart(number));
                     }
-                    Until::Clock => self.later(lasts, Mend::Links(cuts)),
+                    Until::Clock => self.later(lasts, Heal::Links(cuts)),
                 }
             }
             Fault::LeaveOut { lasts } => match (planned.cue, cued) {
@@ -139,14 +139,14 @@ impl<F: Family, S: Subject> World<F, S> {
             Fault::Clog { draw, lasts } if count > 1 => {
                 let from = ids[(draw % count) as usize];
                 let to = ids[((draw % count + 1 + (draw >> 32) % (count - 1)) % count) as usize];
-                self.fault(None, kind, Lasts::Until(now + lasts), || {
+                self.fault(None, kind, FaultDuration::Until(now + lasts), || {
                     format!("{from:?} -> {to:?} is clogged for {lasts:?}")
                 });
                 self.network.clog(from, to, now + lasts);
             }
             Fault::Clog { .. } => {}
             Fault::Blackout { loss, down } => {
-                self.fault(None, kind, Lasts::AMoment, || format!("all lose their power ({loss:?})"));
+                self.fault(None, kind, FaultDuration::AMoment, || format!("all lose their power ({loss:?})"));
                 for id in ids {
                     if self.node(id).running.is_some() {
                         self.crash(id, Some(loss), down);
@@ -173,7 +173,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 };
                 let to = ids[(draw % count) as usize];
                 if to != leader {
-                    self.fault(Some(leader), kind, Lasts::AMoment, || {
+                    self.fault(Some(leader), kind, FaultDuration::AMoment, || {
                         format!("is asked to hand over to {to:?}")
                     });
                     self.with(leader, |member, now| member.move_leader(now, to, None));
@@ -226,15 +226,15 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         match fault {
             Fault::Kill { down, .. } => {
-                self.fault(Some(id), kind, Lasts::AMoment, || "is killed".to_owned());
+                self.fault(Some(id), kind, FaultDuration::AMoment, || "is killed".to_owned());
                 self.crash(id, None, down);
             }
             Fault::Power { loss, down, .. } => {
-                self.fault(Some(id), kind, Lasts::AMoment, || "loses its power".to_owned());
+                self.fault(Some(id), kind, FaultDuration::AMoment, || "loses its power".to_owned());
                 self.crash(id, Some(loss), down);
             }
             Fault::CrashAtDisk { trap, loss, down, .. } => {
-                self.fault(Some(id), kind, Lasts::AMoment, || {
+                self.fault(Some(id), kind, FaultDuration::AMoment, || {
                     format!("will lose its power at the disk: {trap:?}")
                 });
                 let node = self.node(id);
@@ -242,7 +242,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 node.disk.arm(trap);
             }
             Fault::CrashAtSend { side, packets, skip, loss, down, .. } => {
-                self.fault(Some(id), kind, Lasts::AMoment, || {
+                self.fault(Some(id), kind, FaultDuration::AMoment, || {
                     format!("will end at a packet: {packets:?} but {skip}")
                 });
                 let node = self.node(id);
@@ -250,50 +250,56 @@ impl<F: Family, S: Subject> World<F, S> {
                 node.sends_left = Some(Sends { side, packets, skip, loss });
             }
             Fault::Pause { lasts, .. } => {
-                self.fault(Some(id), kind, Lasts::Until(now + lasts), || {
+                self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
                     format!("stands still for {lasts:?}")
                 });
                 self.node(id).paused_until = now + lasts;
             }
             Fault::Jump { by, .. } => {
-                self.fault(Some(id), kind, Lasts::AMoment, || format!("its clock leaps ahead by {by:?}"));
+                self.fault(Some(id), kind, FaultDuration::AMoment, || {
+                    format!("its clock leaps ahead by {by:?}")
+                });
                 self.node(id).clock.leap(by);
                 self.ask_for_wake_up(id);
             }
             Fault::SlowDisk { extra, lasts, .. } => {
-                self.fault(Some(id), kind, Lasts::Until(now + lasts), || {
+                self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
                     format!("its disk takes {extra:?} longer for {lasts:?}")
                 });
                 let node = self.node(id);
                 (node.slow, node.slow_until) = (extra, now + lasts);
             }
             Fault::StuckDisk { lasts, .. } => {
-                self.fault(Some(id), kind, Lasts::Until(now + lasts), || {
+                self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
                     format!("its disk is stuck for {lasts:?}")
                 });
                 self.node(id).stuck_until = now + lasts;
             }
             Fault::FullDisk { lasts, .. } => {
-                self.fault(Some(id), kind, Lasts::Until(now + lasts), || {
+                self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
                     format!("its disk is full for {lasts:?}")
                 });
                 let node = self.node(id);
                 node.disk.set_capacity(node.disk.used());
-                self.later(lasts, Mend::Room(id));
+                self.later(lasts, Heal::Room(id));
             }
             Fault::DiskError { trap, down, .. } => {
-                self.fault(Some(id), kind, Lasts::AMoment, || format!("its disk will fail: {trap:?}"));
+                self.fault(Some(id), kind, FaultDuration::AMoment, || {
+                    format!("its disk will fail: {trap:?}")
+                });
                 let node = self.node(id);
                 node.failing = true;
                 node.end.down = down;
                 node.disk.arm(trap);
             }
             Fault::Reset { .. } => {
-                self.fault(Some(id), kind, Lasts::AMoment, || "its connections are reset".to_owned());
+                self.fault(Some(id), kind, FaultDuration::AMoment, || "its connections are reset".to_owned());
                 self.reset_connections(id);
             }
             Fault::FalseHint { lasts, .. } => {
-                self.fault(Some(id), kind, Lasts::AMoment, || "is falsely reported as gone".to_owned());
+                self.fault(Some(id), kind, FaultDuration::AMoment, || {
+                    "is falsely reported as gone".to_owned()
+                });
                 self.report_as_gone(id, lasts);
             }
             Fault::Upgrade { may_roll_back, down, .. } => self.change_release(id, may_roll_back, down),
@@ -322,7 +328,7 @@ impl<F: Family, S: Subject> World<F, S> {
         let Some(what) = node.disk.harm(damage) else { return };
         node.harmed = true;
         node.sectors_lost += usize::from(damage != Damage::Rot);
-        self.fault(Some(id), kind, Lasts::AMoment, || what);
+        self.fault(Some(id), kind, FaultDuration::AMoment, || what);
     }
 
     /// Partitions a leader that was just asked for something from the result: after a transfer it does not
@@ -339,11 +345,11 @@ impl<F: Family, S: Subject> World<F, S> {
             }
         };
         if !cuts.is_empty() {
-            self.fault(Some(leader), FaultKind::Partition, Lasts::UntilMended(cuts.clone()), || {
+            self.fault(Some(leader), FaultKind::Partition, FaultDuration::UntilMended(cuts.clone()), || {
                 format!("is left out for {lasts:?}: cut {cuts:?}")
             });
             self.cut_all(shape, &cuts);
-            self.later(lasts, Mend::Links(cuts));
+            self.later(lasts, Heal::Links(cuts));
         }
     }
 
@@ -357,10 +363,10 @@ impl<F: Family, S: Subject> World<F, S> {
         let cuts: Links = pairs.filter(|(from, to)| ahead(from) != ahead(to)).collect();
         if !cuts.is_empty() {
             let text = || format!("the others are left behind for {lasts:?}: cut {cuts:?}");
-            self.fault(Some(leader), FaultKind::Partition, Lasts::UntilMended(cuts.clone()), text);
+            self.fault(Some(leader), FaultKind::Partition, FaultDuration::UntilMended(cuts.clone()), text);
             self.cut_all(Shape::Halves, &cuts);
             self.fallen_apart.push((number, lasts / 8, cuts));
-            self.later(lasts, Mend::Apart(number));
+            self.later(lasts, Heal::Apart(number));
         }
     }
 
@@ -411,7 +417,9 @@ impl<F: Family, S: Subject> World<F, S> {
         if !self.may_have(leader, &members, &changes, draw) {
             return;
         }
-        self.fault(Some(leader), FaultKind::Members, Lasts::AMoment, || format!("is asked for {changes:?}"));
+        self.fault(Some(leader), FaultKind::Members, FaultDuration::AMoment, || {
+            format!("is asked for {changes:?}")
+        });
         self.with(leader, |member, now| member.reconfigure_unchecked(now, changes));
         self.asked(leader, FaultKind::Members);
     }
@@ -434,25 +442,25 @@ impl<F: Family, S: Subject> World<F, S> {
         id
     }
 
-    pub(super) fn mend(&mut self, mending: Mending) {
-        if mending.epoch != self.epoch {
+    pub(super) fn mend(&mut self, heal: PendingHeal) {
+        if heal.epoch != self.epoch {
             return;
         }
-        match mending.what {
-            Mend::Links(links) => {
+        match heal.what {
+            Heal::Links(links) => {
                 links.iter().for_each(|(from, to)| self.network.mend(*from, *to));
                 self.recorder.note(self.now, None, || {
                     let text = format!("mended {links:?}");
-                    What::Mended { links, text }
+                    TraceKind::Mended { links, text }
                 });
             }
-            Mend::Apart(number) => {
+            Heal::Apart(number) => {
                 if let Some(place) = self.fallen_apart.iter().position(|(other, ..)| *other == number) {
                     let (_, _, cuts) = self.fallen_apart.remove(place);
-                    self.later(Duration::ZERO, Mend::Links(cuts));
+                    self.later(Duration::ZERO, Heal::Links(cuts));
                 }
             }
-            Mend::Flap(links, phase, left, every) => {
+            Heal::Flap(links, phase, left, every) => {
                 let next = match phase {
                     Phase::Cut => {
                         links.iter().for_each(|(from, to)| self.network.mend(*from, *to));
@@ -463,24 +471,25 @@ impl<F: Family, S: Subject> World<F, S> {
                         Phase::Cut
                     }
                 };
-                self.recorder.note(self.now, None, || What::Fault("the links flap".to_owned()));
+                self.recorder.note(self.now, None, || TraceKind::Fault("the links flap".to_owned()));
                 match (next, left) {
-                    (_, 1..) => self.later(every, Mend::Flap(links, next, left - 1, every)),
-                    (Phase::Cut, 0) => self.later(every, Mend::Links(links)),
+                    (_, 1..) => self.later(every, Heal::Flap(links, next, left - 1, every)),
+                    (Phase::Cut, 0) => self.later(every, Heal::Links(links)),
                     (Phase::Mended, 0) => {}
                 }
             }
-            Mend::Room(id) => {
+            Heal::Room(id) => {
                 self.node(id).disk.set_capacity(u64::MAX);
-                self.recorder.note(self.now, Some(id), || What::Fault("its disk has room again".to_owned()));
+                self.recorder
+                    .note(self.now, Some(id), || TraceKind::Fault("its disk has room again".to_owned()));
             }
         }
     }
 
     /// Heals everything that can be healed; lost machines stay lost. Scheduled repairs are void.
-    pub(super) fn mend_everything(&mut self) {
+    pub(super) fn heal_everything(&mut self) {
         self.epoch += 1;
-        self.network.mend_all();
+        self.network.heal_all();
         self.byte_takes = [Duration::ZERO; 2];
         self.upgrade_all();
         self.fallen_apart.clear();

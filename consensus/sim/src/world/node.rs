@@ -9,7 +9,7 @@ use synod_replica::Replica;
 
 use super::FrozenOf;
 use super::connections::Connection;
-use super::foresight::Standing;
+use super::foresight::Candidacy;
 use super::outside::Effects;
 use super::storage::{DurableLog, Noted, Storage};
 use crate::disk::{Loss, SimDisk};
@@ -56,7 +56,7 @@ pub(crate) struct Node<F: Family, S: Subject> {
     /// What follows when a trap triggers.
     pub(crate) end: End,
     /// The log with which it could campaign and vote after its last incarnation.
-    pub(crate) left: Option<Standing>,
+    pub(crate) left: Option<Candidacy>,
     pub(crate) slow: Duration,
     pub(crate) slow_until: Time,
     pub(crate) stuck_until: Time,

@@ -18,7 +18,7 @@ use super::{Event, Health, Outcome, World};
 use crate::disk::SimDisk;
 use crate::family::Family;
 use crate::subject::Subject;
-use crate::trace::What;
+use crate::trace::TraceKind;
 
 /// The interval between two checks.
 const ROUND: Duration = Duration::from_secs(60);
@@ -130,7 +130,7 @@ impl<F: Family, S: Subject> World<F, S> {
             let newcomer = self.candidate();
             let changes = vec![Change::Remove(lost), Change::AddVoter(newcomer)];
             self.recorder.note(now, Some(leader), || {
-                What::Note(format!("the operator replaces {lost:?} by {newcomer:?}"))
+                TraceKind::Note(format!("the operator replaces {lost:?} by {newcomer:?}"))
             });
             operator.replaced += 1;
             self.with(leader, |member, now| member.reconfigure_unchecked(now, changes));

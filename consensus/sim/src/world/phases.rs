@@ -20,7 +20,7 @@ use crate::machine::Audited;
 use crate::oracle::ledger::Judging;
 use crate::oracle::{Judged, Violation};
 use crate::subject::{RecordOf, Subject};
-use crate::trace::{Happening, What};
+use crate::trace::{TraceEvent, TraceKind};
 
 /// A healed core must decide again within so many (longest) election timeouts.
 pub const LIVENESS_ELECTIONS_MAX: u32 = 30;
@@ -55,7 +55,7 @@ pub struct Outcome<S: Subject> {
     /// The checker's result for the clients' history, if it ran.
     pub judged: Option<Judged>,
     /// The recorded events, if enabled.
-    pub happenings: Vec<Happening>,
+    pub happenings: Vec<TraceEvent>,
     /// The clients' operations.
     pub records: Vec<RecordOf<S>>,
     /// The promised consistency level.
@@ -140,11 +140,11 @@ impl<F: Family, S: Subject> World<F, S> {
 
     fn liveness(&mut self, core: &[NodeId]) -> Recovery {
         self.calling = Calling::No;
-        self.mend_everything();
+        self.heal_everything();
         self.close_abandoned();
         self.network.rates = self.plan.calm;
         let began = self.now;
-        self.recorder.note(began, None, || What::Mended {
+        self.recorder.note(began, None, || TraceKind::Mended {
             links: Vec::new(),
             text: format!("the core {core:?} is healed"),
         });
@@ -295,7 +295,7 @@ impl<F: Family, S: Subject> World<F, S> {
                     "reaches one of the core alone"
                 }
             };
-            self.recorder.note(self.now, Some(id), || What::Fault(what.to_owned()));
+            self.recorder.note(self.now, Some(id), || TraceKind::Fault(what.to_owned()));
         }
     }
 

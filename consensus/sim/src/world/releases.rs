@@ -11,7 +11,7 @@ use super::World;
 use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
-use crate::trace::{Lasts, What};
+use crate::trace::{FaultDuration, TraceKind};
 
 impl<F: Family, S: Subject> World<F, S> {
     /// Restarts a member with the other release.
@@ -25,7 +25,7 @@ impl<F: Family, S: Subject> World<F, S> {
         node.level = if is_older { Level::CURRENT } else { Level::UNANNOUNCED };
         node.is_rolled_back = !is_older;
         let text = if is_older { "is upgraded" } else { "is rolled back to an older release" };
-        self.fault(Some(id), FaultKind::OlderRelease, Lasts::AMoment, || text.to_owned());
+        self.fault(Some(id), FaultKind::OlderRelease, FaultDuration::AMoment, || text.to_owned());
         self.crash(id, None, down);
     }
 
@@ -35,7 +35,7 @@ impl<F: Family, S: Subject> World<F, S> {
         if self.node(id).level == Level::CURRENT
             && let Some(payload) = S::new_command(draw)
         {
-            self.fault(Some(id), FaultKind::OlderRelease, Lasts::AMoment, || {
+            self.fault(Some(id), FaultKind::OlderRelease, FaultDuration::AMoment, || {
                 "gets a command of the current release".to_owned()
             });
             self.with(id, |member, now| member.propose(now, payload, (None, None)));
@@ -44,7 +44,7 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// A member of the older release has met a command or a snapshot that it does not know. It is upgraded.
     pub(super) fn stop_as_older(&mut self, id: NodeId, error: &str) {
-        self.recorder.note(self.now, Some(id), || What::Fault(format!("stops: {error}")));
+        self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("stops: {error}")));
         if !self.node(id).is_rolled_back && self.ledger.members().is_none_or(|members| members.contains(id)) {
             self.broken(("an older member is sent only what it knows", format!("{id:?} stops: {error}")));
         }

@@ -17,7 +17,7 @@ use crate::machine::mix;
 use crate::oracle::ledger::Judging;
 use crate::subject::Subject;
 use crate::swarm::Changes;
-use crate::trace::Lasts;
+use crate::trace::FaultDuration;
 
 /// The history of the decided configurations.
 #[derive(Default)]
@@ -81,7 +81,8 @@ impl<F: Family, S: Subject> World<F, S> {
             _ if members.voters.len() >= voters => return,
             _ if self.plan.is_automatic && self.nodes.len() < voters => {
                 let id = self.new_applicant(std::time::Duration::ZERO);
-                return self.fault(Some(id), FaultKind::Growth, Lasts::AMoment, || "applies".to_owned());
+                return self
+                    .fault(Some(id), FaultKind::Growth, FaultDuration::AMoment, || "applies".to_owned());
             }
             Some(learner) => Edit::Promote(*learner),
             None if self.nodes.len() + 2 < MACHINES_MAX => self.addition(None, true, draw),
@@ -106,7 +107,7 @@ impl<F: Family, S: Subject> World<F, S> {
     fn request(&mut self, kind: FaultKind, edit: Edit, draw: u64) {
         let Some((id, _)) = self.any_open(draw >> 24) else { return };
         let guard = if draw.is_multiple_of(4) { Guard::None } else { Guard::Quorum };
-        self.fault(Some(id), kind, Lasts::AMoment, || format!("is asked for {edit:?}"));
+        self.fault(Some(id), kind, FaultDuration::AMoment, || format!("is asked for {edit:?}"));
         let request = MemberRequest::Change(MemberChange { edit, guard, learners_max: 2, is_repeat: false });
         self.with(id, |member, now| member.request(now, request, None));
         self.asked_for = Some(FaultKind::Members);
@@ -157,9 +158,9 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Checks that the state of a leader that is up to date has the address of every member that was requested.
     pub(super) fn judge_addresses(&mut self, id: NodeId) {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
-        let standing = running.member.standing();
+        let status = running.member.status();
         let is_current =
-            matches!(standing.role, Role::Leader | Role::Proposer) && standing.applied == standing.decided;
+            matches!(status.role, Role::Leader | Role::Proposer) && status.applied == status.decided;
         if !self.has_requests() || self.ledger.judging() != Judging::Places || !is_current {
             return;
         }

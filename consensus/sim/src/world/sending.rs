@@ -11,10 +11,10 @@ use synod_replica::Packet;
 use super::{Body, Event, MessageOf, Waits, World, turn_after_pause};
 use crate::family::Family;
 use crate::faults::{FaultKind, Packets, Side};
-use crate::network::{Fate, Form, Load, NODES_MAX};
+use crate::network::{Form, Load, NODES_MAX, PacketOutcome};
 use crate::packet::{kind_of, show_envelope};
 use crate::subject::Subject;
-use crate::trace::What;
+use crate::trace::TraceKind;
 
 /// The number of latest promises that are kept for each replica.
 const PROMISES_MAX: usize = 8;
@@ -100,7 +100,7 @@ impl<F: Family, S: Subject> World<F, S> {
             None
         };
         if let Some(why) = why {
-            self.recorder.note(self.now, Some(from), || What::Lost { flight, from, to, why });
+            self.recorder.note(self.now, Some(from), || TraceKind::Lost { flight, from, to, why });
             return;
         }
         let packet = match body {
@@ -108,7 +108,7 @@ impl<F: Family, S: Subject> World<F, S> {
             Body::Frame(bytes, sum) if crc32c::crc32c(&bytes) != sum => {
                 self.counts.frames_refused += 1;
                 let why = "the checksum is wrong";
-                self.recorder.note(self.now, Some(from), || What::Lost { flight, from, to, why });
+                self.recorder.note(self.now, Some(from), || TraceKind::Lost { flight, from, to, why });
                 return;
             }
             Body::Frame(bytes, _) => match Envelope::decode_all(bytes) {
@@ -122,7 +122,7 @@ impl<F: Family, S: Subject> World<F, S> {
         self.stir(from.0 << 32 | to.0);
         if self.recorder.is_on() {
             let text = show_envelope(&packet);
-            self.recorder.note(self.now, Some(to), || What::Arrived { flight, from, text });
+            self.recorder.note(self.now, Some(to), || TraceKind::Arrived { flight, from, text });
         }
         if let Envelope::Packet(Packet::Protocol(message)) = &packet
             && self.plan.liars.contains(&to)
@@ -149,7 +149,7 @@ impl<F: Family, S: Subject> World<F, S> {
         let side = sends.side;
         let kind = kind_of(&show_envelope(packet)).to_owned();
         let moment = if side == Side::Before { "before" } else { "after" };
-        self.recorder.note(self.now, Some(id), || What::Fault(format!("ends {moment} it sends {kind}")));
+        self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("ends {moment} it sends {kind}")));
         *self.counts.send_crashes.entry((moment, kind)).or_default() += 1;
         Some(side)
     }
@@ -187,7 +187,7 @@ impl<F: Family, S: Subject> World<F, S> {
         let flight = self.flights;
         if self.recorder.is_on() {
             let text = show_envelope(&packet);
-            self.recorder.note(self.now, Some(from), || What::Sent { flight, to, text });
+            self.recorder.note(self.now, Some(from), || TraceKind::Sent { flight, to, text });
         }
         if to.0 == 0 || to.0 as usize > self.nodes.len() || to.0 as usize >= NODES_MAX {
             return; // No replica has this ID now.
@@ -195,7 +195,7 @@ impl<F: Family, S: Subject> World<F, S> {
         if !self.is_up(from, to) {
             self.tell_address(from, to);
             let why = "there is no connection";
-            return self.recorder.note(self.now, Some(from), || What::Lost { flight, from, to, why });
+            return self.recorder.note(self.now, Some(from), || TraceKind::Lost { flight, from, to, why });
         }
         let is_bulk = matches!(packet, Envelope::Packet(Packet::Chunk(_)));
         let takes = match self.byte_takes[usize::from(is_bulk)] {
@@ -203,11 +203,11 @@ impl<F: Family, S: Subject> World<F, S> {
             each => each * packet.to_bytes().len() as u32,
         };
         match self.network.fate(self.now, from, to, Load { is_bulk, takes }) {
-            Fate::Lost => {
+            PacketOutcome::Lost => {
                 let why = "on the way";
-                self.recorder.note(self.now, Some(from), || What::Lost { flight, from, to, why });
+                self.recorder.note(self.now, Some(from), || TraceKind::Lost { flight, from, to, why });
             }
-            Fate::Arrives { at, again, form } => {
+            PacketOutcome::Arrives { at, again, form } => {
                 if let Some(again) = again {
                     let body = Body::Value(packet.clone());
                     self.events.push(again, Event::Arrive { flight, from, to, body });

@@ -21,7 +21,7 @@ type RecordOf<F> = <<F as Family>::Protocol as Protocol>::Record;
 pub type Observer<F, S> = Box<dyn FnMut(&World<F, S>)>;
 
 /// A machine at one moment.
-pub struct Still<'a, F: Family, S: Subject> {
+pub struct MachineView<'a, F: Family, S: Subject> {
     /// Its ID.
     pub id: NodeId,
     /// `None` while it is down.
@@ -44,8 +44,8 @@ pub struct Still<'a, F: Family, S: Subject> {
 /// again when one of these is another.
 pub type Logs<F> = BTreeMap<NodeId, ((u64, u64), Vec<RecordOf<F>>)>;
 
-/// A packet under way.
-pub struct UnderWay<M> {
+/// A packet in progress.
+pub struct PacketInFlight<M> {
     /// Its number.
     pub flight: u64,
     /// The sender.
@@ -70,7 +70,7 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// All machines. `logs` caches what was read from their disks.
-    pub fn stills<'a>(&'a self, logs: &'a mut Logs<F>) -> impl Iterator<Item = Still<'a, F, S>> {
+    pub fn stills<'a>(&'a self, logs: &'a mut Logs<F>) -> impl Iterator<Item = MachineView<'a, F, S>> {
         for node in &self.nodes {
             let changes = node.disk.coverage().sites.iter().map(|(_, passed, _)| passed).sum();
             let now = (node.life, changes);
@@ -82,7 +82,7 @@ impl<F: Family, S: Subject> World<F, S> {
             let running = node.running.as_ref();
             let (_, records) = &logs[&node.id];
             let durable = running.map_or(records.len(), |running| running.storage.kept().records);
-            Still {
+            MachineView {
                 id: node.id,
                 replica: running.map(|running| running.replica()),
                 paused: running.is_some() && node.paused_until > self.now,
@@ -95,8 +95,8 @@ impl<F: Family, S: Subject> World<F, S> {
         })
     }
 
-    /// The packets under way, oldest first.
-    pub fn under_way(&self) -> Vec<UnderWay<MessageOf<F>>> {
+    /// The packets in progress, oldest first.
+    pub fn under_way(&self) -> Vec<PacketInFlight<MessageOf<F>>> {
         let packet = |event: &Event<F, S>| match event {
             Event::Arrive { flight, from, to, body } => {
                 let packet = match body {
@@ -106,7 +106,7 @@ impl<F: Family, S: Subject> World<F, S> {
                     }
                     Body::Frame(..) => None,
                 };
-                Some(UnderWay { flight: *flight, from: *from, to: *to, packet })
+                Some(PacketInFlight { flight: *flight, from: *from, to: *to, packet })
             }
             _ => None,
         };

@@ -14,7 +14,7 @@ use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::oracle::ledger::Judging;
 use crate::subject::Subject;
-use crate::trace::What;
+use crate::trace::TraceKind;
 
 /// The number of election timeouts that a snapshot takes on a narrow link.
 pub(super) const SNAPSHOT_ELECTIONS: u32 = 6;
@@ -61,7 +61,8 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         let (pause, voters) = ((timeout - heartbeat) / 2, self.voters());
-        self.recorder.note(self.now, Some(leader), || What::Fault(format!("stands still for {pause:?}")));
+        self.recorder
+            .note(self.now, Some(leader), || TraceKind::Fault(format!("stands still for {pause:?}")));
         self.stand_still(leader, pause);
         self.run_for(timeout);
         if self.leader() != Some(leader) && self.voters() == voters {
@@ -81,7 +82,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let bytes =
             running.map(|snapshot| snapshot.bytes).max().unwrap_or_default().max(super::lives::BALLAST_BYTES);
         self.byte_takes = [Duration::ZERO, self.plan.election * SNAPSHOT_ELECTIONS / bytes as u32];
-        self.recorder.note(self.now, Some(late), || What::Fault("returns over a narrow link".to_owned()));
+        self.recorder
+            .note(self.now, Some(late), || TraceKind::Fault("returns over a narrow link".to_owned()));
         self.bring_up(late);
         for _ in 0..2 * LIVENESS_ELECTIONS_MAX {
             let decided = self.ledger.len() as u64;

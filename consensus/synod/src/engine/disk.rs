@@ -35,7 +35,7 @@ const IDLE: Duration = Duration::from_millis(300);
 const SAVER_NICENESS: i32 = 5;
 
 /// Sends a message that has waited for the disk.
-type Promised = Box<dyn FnOnce() + Send>;
+type DeferredSend = Box<dyn FnOnce() + Send>;
 
 /// A job for the log's thread.
 enum LogJob<R> {
@@ -54,7 +54,7 @@ enum LogJob<R> {
         records: Vec<R>,
     },
     /// Runs once everything before it is durable.
-    Then(Promised),
+    Then(DeferredSend),
 }
 
 /// A job for the snapshot thread.
@@ -340,7 +340,7 @@ impl<R: Wire, F, W> LogKeeper<R, F, W> {
 
     /// Every record up to `upto` is durable. The node hears it before the messages leave: otherwise their answers could
     /// overtake the report, and elect a candidate that does not know its own vote to be durable.
-    fn reached(&mut self, upto: Lsn, promised: Vec<Promised>) {
+    fn reached(&mut self, upto: Lsn, promised: Vec<DeferredSend>) {
         if promised.is_empty() {
             // No message waits, so the note for a restart is ready before the node answers clients.
             self.note_durable(upto);

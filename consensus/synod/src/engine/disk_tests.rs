@@ -3,7 +3,8 @@
 use std::io;
 
 use bytes::Bytes;
-use synod_wal::{Fate, Fault, Identity, Log, LogOptions, MemoryDisk, OperationKind};
+use synod_wal::sim_disk::{Loss, SimDisk};
+use synod_wal::{Identity, Log, LogOptions};
 
 use super::*;
 
@@ -38,7 +39,7 @@ fn notices(inbox: &Inbox<()>, wanted: usize) -> Vec<DiskEvent> {
 const IDENTITY: Identity = Identity { cluster: 7, node: NodeId(1) };
 
 /// Starts both threads on this disk.
-fn start(disk: &Arc<MemoryDisk>) -> (DiskThreads<u64, Text>, Arc<Inbox<()>>) {
+fn start(disk: &Arc<SimDisk>) -> (DiskThreads<u64, Text>, Arc<Inbox<()>>) {
     let (log, _) = Log::open(disk.clone(), IDENTITY, LogOptions::default()).expect("opened");
     let inbox = Arc::new(Inbox::default());
     let folder = tempfile::tempdir().expect("a folder");
@@ -57,7 +58,7 @@ fn start(disk: &Arc<MemoryDisk>) -> (DiskThreads<u64, Text>, Arc<Inbox<()>>) {
 /// Records reported as durable exist after the threads ended, above the snapshot of the last checkpoint.
 #[test]
 fn records_snapshots_and_checkpoints_are_kept() {
-    let disk = Arc::new(MemoryDisk::new());
+    let disk = Arc::new(SimDisk::new(0));
     let (mut threads, inbox) = start(&disk);
     threads.append(vec![1, 2], Lsn(2));
     threads.begin();
@@ -81,32 +82,29 @@ fn records_snapshots_and_checkpoints_are_kept() {
 /// Messages that wait for records are sent once a power cut cannot lose the records, and never if the disk fails.
 #[test]
 fn messages_wait_for_the_disk() {
-    let disk = Arc::new(MemoryDisk::new());
+    let disk = Arc::new(SimDisk::new(0));
     let (mut threads, inbox) = start(&disk);
     let (say, said) = std::sync::mpsc::channel();
     for number in 1..=3u64 {
         threads.append(vec![number], Lsn(number));
         let (say, disk) = (say.clone(), disk.clone());
-        threads.then(move || say.send(disk.duplicate()).expect("the test listens"));
+        threads.then(move || say.send(disk.copy(0)).expect("the test listens"));
         threads.begin();
         let kept = said.recv().expect("the promise is kept");
-        kept.crash(|_| Fate::Lost);
+        kept.power_cut(Loss::Everything);
         let (_, found) = Log::open(Arc::new(kept), IDENTITY, LogOptions::default()).expect("opened again");
         assert_eq!(found.records.len() as u64, number, "what it was promised upon is there");
     }
     // Nothing is waiting for a sync, so it is sent at once.
     let at_once = say.clone();
-    threads.then(move || at_once.send(MemoryDisk::new()).expect("the test listens"));
+    threads.then(move || at_once.send(SimDisk::new(0)).expect("the test listens"));
     threads.begin();
     said.recv().expect("the promise is kept");
 
     notices(&inbox, 3);
-    disk.on_operation(|operation| match operation.kind {
-        OperationKind::Sync => Fault::Fail(io::Error::other("no")),
-        _ => Fault::None,
-    });
+    disk.on_call(|call, _| if call.syncs() { Err(io::Error::other("no")) } else { Ok(()) });
     threads.append(vec![4], Lsn(4));
-    threads.then(move || say.send(MemoryDisk::new()).expect("the test listens"));
+    threads.then(move || say.send(SimDisk::new(0)).expect("the test listens"));
     threads.begin();
     assert!(matches!(events(&inbox, 1)[..], [Event::DiskFailed(_)]));
     threads.finish();
@@ -116,7 +114,7 @@ fn messages_wait_for_the_disk() {
 /// The answer to a message that waited for records cannot reach the node before the report that they are durable.
 #[test]
 fn the_node_hears_before_the_peers() {
-    let (mut threads, inbox) = start(&Arc::new(MemoryDisk::new()));
+    let (mut threads, inbox) = start(&Arc::new(SimDisk::new(0)));
     threads.append(vec![1], Lsn(1));
     let answered = inbox.clone();
     threads.then(move || drop(answered.push(Event::Peer(NodeId(2), Vec::new()))));
@@ -129,7 +127,7 @@ fn the_node_hears_before_the_peers() {
 /// A peer's snapshot is installed once it is complete with a valid checksum, and refused otherwise.
 #[test]
 fn pieces_become_a_snapshot() {
-    let disk = Arc::new(MemoryDisk::new());
+    let disk = Arc::new(SimDisk::new(0));
     let (threads, inbox) = start(&disk);
     let piece = |transfer, offset, data: &'static [u8], sum| Piece {
         from: NodeId(2),

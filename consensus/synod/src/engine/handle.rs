@@ -1,13 +1,11 @@
 //! The handle of an engine: queues requests for its event loop, and shows what that has published.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use synod_core::{Described, Members, NodeId, Time};
-use synod_net::{Address, Answering, Inbound, PeerNumbers, Transport};
+use synod_net::{Address, Inbound, PageFuture, PeerNumbers, Transport};
 use synod_node::{Greeting, LinkEvent, Node, Rejection};
 use tokio::sync::{oneshot, watch};
 
@@ -15,69 +13,17 @@ use super::clock::Clock;
 use super::disk::DiskThreads;
 use super::host::EngineHost;
 use super::inbox::{Answer, Event, Inbox};
+use super::shared::{Counters, Shared, Signals};
 use super::turn::Turn;
 use super::{
-    DiskNumbers, Error, Failure, MemberChange, MemberReply, MemberRequest, Pages, Parts, Place, Service,
-    Standing, Stop,
+    DiskNumbers, Error, Failure, MemberChange, MemberReply, MemberRequest, NodeStatus, Pages, Parts, Place,
+    Service, Stop,
 };
 
 /// The handle of an engine whose clients wait for commands as `W`; cheap to clone.
 ///
 /// Every request fails with [`Failure::Stopped`] once the event loop has ended.
 pub struct Engine<W>(pub(super) Arc<Shared<W>>);
-
-/// The state shared by the event loop and the handles.
-pub(super) struct Shared<W> {
-    pub(super) clock: Clock,
-    pub(super) inbox: Arc<Inbox<W>>,
-    pub(super) standing: Mutex<Standing>,
-    pub(super) cluster: RwLock<Cluster>,
-    pub(super) coordinator: watch::Sender<Option<NodeId>>,
-    pub(super) signals: watch::Sender<Signals>,
-    pub(super) counters: Counters,
-    pub(super) disk: Arc<DiskNumbers>,
-}
-
-/// The members and peers.
-#[derive(Default)]
-pub(super) struct Cluster {
-    pub(super) in_force: Members,
-    pub(super) joining: Vec<NodeId>,
-    pub(super) addresses: BTreeMap<NodeId, Vec<Address>>,
-    pub(super) links: Vec<(NodeId, Arc<PeerNumbers>)>,
-}
-
-/// Conditions that a program may wait for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Signals {
-    /// Whether the state is no older than before the restart, so that clients may read it.
-    pub is_open: bool,
-    /// Whether the cluster knows this node's name and URLs.
-    pub is_published: bool,
-    /// See [`Standing::is_isolated`].
-    pub is_isolated: bool,
-}
-
-/// Metrics of the node.
-#[derive(Debug, Default)]
-pub struct Counters {
-    /// One if it has started with damaged files.
-    pub repairs: AtomicU64,
-    /// The leaders that it has seen.
-    pub leader_changes: AtomicU64,
-    /// How often it has suspected its leader.
-    pub leader_suspicions: AtomicU64,
-    /// How often a peer that it suspected for its silence was alive.
-    pub false_suspicions: AtomicU64,
-    /// The silence after which it suspects its leader, in microseconds.
-    pub failure_timeout_micros: AtomicU64,
-    /// How often it has moved leadership to a better placed member.
-    pub handovers: AtomicU64,
-    /// The leases that it has revoked because they expired.
-    pub leases_expired: AtomicU64,
-    /// Iterations of the event loop that took too long.
-    pub slow_applies: AtomicU64,
-}
 
 impl<W> Clone for Engine<W> {
     fn clone(&self) -> Self {
@@ -98,7 +44,7 @@ impl<W: Send + 'static> Engine<W> {
         Engine(Arc::new(Shared {
             clock: Clock::start(),
             inbox: Arc::default(),
-            standing: Mutex::default(),
+            status: Mutex::default(),
             cluster: RwLock::default(),
             coordinator: watch::Sender::new(None),
             signals: watch::Sender::default(),
@@ -128,7 +74,7 @@ impl<W: Send + 'static> Engine<W> {
             disk: disk.map_err(Error::Thread)?,
             shared: self.0.clone(),
             service,
-            at_leisure: None,
+            low_priority_since: None,
         };
         let node = Node::<P, _, _>::open(config, settings, peers, found, machine, host, || self.now());
         Ok(Turn::new(node.map_err(Stop::from)?, parts.slow_apply).run())
@@ -241,10 +187,10 @@ impl<W: Send + 'static> Engine<W> {
         self.0.clock.now()
     }
 
-    /// The node's standing after the last iteration of the event loop.
+    /// The node's status after the last iteration of the event loop.
     #[must_use]
-    pub fn standing(&self) -> Standing {
-        *self.0.standing.lock()
+    pub fn status(&self) -> NodeStatus {
+        *self.0.status.lock()
     }
 
     /// The configuration in force.
@@ -265,7 +211,7 @@ impl<W: Send + 'static> Engine<W> {
         self.0.cluster.read().addresses.get(&id).cloned().unwrap_or_default()
     }
 
-    /// Follows [`Standing::coordinator`].
+    /// Follows [`NodeStatus::coordinator`].
     #[must_use]
     pub fn coordinator(&self) -> watch::Receiver<Option<NodeId>> {
         self.0.coordinator.subscribe()
@@ -315,7 +261,7 @@ impl<W: Send + 'static> Inbound for PeerPort<W> {
         let _ = self.inbox.push(Event::Peer(from, std::mem::take(messages)));
     }
 
-    fn page(&self, path: &str, query: &str) -> Option<Answering> {
+    fn page(&self, path: &str, query: &str) -> Option<PageFuture> {
         (self.pages)(path, query)
     }
 }

@@ -12,8 +12,8 @@ use synod_replica::{Io, Packet, Piece};
 
 use super::Service;
 use super::disk::{DiskThreads, guarded};
-use super::handle::Shared;
 use super::inbox::{Answer, Event};
+use super::shared::Shared;
 
 type Frozen<S> = <<S as Service>::Machine as Machine>::Frozen;
 
@@ -24,7 +24,7 @@ pub(super) struct EngineHost<P: Protocol, S: Service> {
     pub(super) shared: Arc<Shared<S::Writer>>,
     pub(super) service: S,
     /// When the oldest message of low priority was queued that may not have been sent yet.
-    pub(super) at_leisure: Option<Instant>,
+    pub(super) low_priority_since: Option<Instant>,
 }
 
 impl<P: Protocol, S: Service> Host<P, S::Machine> for EngineHost<P, S> {
@@ -131,15 +131,15 @@ impl<P: Protocol, S: Service> Io<P, S::Machine> for EngineHost<P, S> {
     /// Messages to peers first: their disks have the longer way.
     fn dispatch(&mut self) {
         if !self.transport.dispatch() {
-            self.at_leisure = None;
+            self.low_priority_since = None;
         }
         self.disk.begin();
     }
 
-    fn send_at_leisure(&mut self, to: NodeId, packet: Packet<P::Message>) {
-        self.at_leisure.get_or_insert_with(Instant::now);
+    fn send_low_priority(&mut self, to: NodeId, packet: Packet<P::Message>) {
+        self.low_priority_since.get_or_insert_with(Instant::now);
         let envelope = Envelope::Packet(packet);
-        self.transport.send_at_leisure(to, |out| envelope.encode(out));
+        self.transport.send_low_priority(to, |out| envelope.encode(out));
     }
 
     fn send_when_durable(&mut self, to: NodeId, message: P::Message) -> Result<(), P::Message> {

@@ -14,6 +14,7 @@ mod handle;
 mod host;
 mod inbox;
 mod queue;
+mod shared;
 mod turn;
 
 use std::io;
@@ -22,16 +23,17 @@ use std::time::Duration;
 
 pub use synod_core::{Frozen, LeaseKeeper, Machine, Managed, Merging, ReadJob, Tuning};
 use synod_core::{Index, Protocol, Recovered, Time, WireError};
-use synod_net::{Answering, FRAME_BYTES_MAX, Identity, PeerListener};
+use synod_net::{FRAME_BYTES_MAX, Identity, PageFuture, PeerListener};
 pub use synod_node::{
     Application, Detection, Edit, Failure, Guard, KnownPeers, MemberChange, MemberReply, MemberRequest,
-    Place, Settings, Standing, Stop,
+    NodeStatus, Place, Settings, Stop,
 };
 use synod_wal::{Log, Recovery};
 
 pub use self::applied::AppliedFile;
 pub use self::disk::DiskNumbers;
-pub use self::handle::{Counters, Engine, Signals};
+pub use self::handle::Engine;
+pub use self::shared::{Counters, Signals};
 
 /// Bytes of a replicated write; a larger one would exceed a peer message, and is refused.
 pub const PAYLOAD_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
@@ -40,7 +42,7 @@ pub const PAYLOAD_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
 pub type Job = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
 /// The HTTP pages of the peer port, by path and query.
-pub type Pages = Box<dyn Fn(&str, &str) -> Option<Answering> + Send + Sync>;
+pub type Pages = Box<dyn Fn(&str, &str) -> Option<PageFuture> + Send + Sync>;
 
 /// The program around an engine. Its methods run in the event loop, and must not block.
 pub trait Service: Send + 'static {

@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 use synod_core::{Coordinator, Described, NodeId, Time, Wire};
 use synod_node::{Envelope, Node};
 
-use super::handle::Shared;
 use super::host::EngineHost;
 use super::inbox::Event;
+use super::shared::Shared;
 use super::{Error, Service};
 
 /// How long the thread polls instead of sleeping for a single reading client: during its read barrier, because peers respond
@@ -27,7 +27,7 @@ const AWAKE_MAX: Duration = Duration::from_micros(200);
 /// A client whose last request followed its last response within this time is expected to do so again.
 const SOON: Duration = Duration::from_micros(300);
 /// The longest delay of a message of low priority that waits for another message to the same peer.
-const LEISURE_MAX: Duration = Duration::from_millis(1);
+const LOW_PRIORITY_DELAY_MAX: Duration = Duration::from_millis(1);
 
 /// The state of the event loop.
 pub(super) struct Turn<P: Described, S: Service> {
@@ -137,11 +137,12 @@ impl<P: Described, S: Service> Turn<P, S> {
     /// Sends messages of low priority, unless the next client request is expected to take them along.
     fn hurry_if_due(&mut self, now: Time) {
         let host = self.node.host_mut();
-        let Some(since) = host.at_leisure else { return };
+        let Some(since) = host.low_priority_since else { return };
         let past = &self.past;
-        let more_comes = past.waits || past.gap < SOON && now.since(past.answered_at) < LEISURE_MAX;
-        if !more_comes || since.elapsed() >= LEISURE_MAX {
-            host.at_leisure = None;
+        let more_comes =
+            past.waits || past.gap < SOON && now.since(past.answered_at) < LOW_PRIORITY_DELAY_MAX;
+        if !more_comes || since.elapsed() >= LOW_PRIORITY_DELAY_MAX {
+            host.low_priority_since = None;
             host.transport.hurry();
         }
     }
@@ -168,8 +169,8 @@ impl<P: Described, S: Service> Turn<P, S> {
             return Some(now);
         }
 
-        let leisure = self.node.host().at_leisure.map(|_| now + LEISURE_MAX);
-        [self.node.deadline(), self.past.service_due, leisure].into_iter().flatten().min()
+        let low_priority = self.node.host().low_priority_since.map(|_| now + LOW_PRIORITY_DELAY_MAX);
+        [self.node.deadline(), self.past.service_due, low_priority].into_iter().flatten().min()
     }
 
     fn turn(&mut self) -> Result<(), Error> {
@@ -188,7 +189,7 @@ impl<P: Described, S: Service> Turn<P, S> {
                 "apply request took too long"
             );
         }
-        self.share_standing();
+        self.share_status();
         self.past.service_due = self.node.host_mut().service.after_turn(now);
         self.note_clients(now);
         self.shared.inbox.await_disk(self.node.awaits_disk());
@@ -234,28 +235,28 @@ impl<P: Described, S: Service> Turn<P, S> {
         Ok(())
     }
 
-    /// Shows the node's standing to the handles.
-    fn share_standing(&mut self) {
-        let (shared, standing, is_open) = (&self.shared, self.node.standing(), self.node.is_open());
-        let before = std::mem::replace(&mut *shared.standing.lock(), standing);
+    /// Shows the node's status to the handles.
+    fn share_status(&mut self) {
+        let (shared, status, is_open) = (&self.shared, self.node.status(), self.node.is_open());
+        let before = std::mem::replace(&mut *shared.status.lock(), status);
         shared.counters.failure_timeout_micros.store(self.node.failure_timeout().as_micros() as u64, Relaxed);
-        if standing.is_repairing && !before.is_repairing {
+        if status.is_repairing && !before.is_repairing {
             shared.counters.repairs.fetch_add(1, Relaxed);
         }
-        if before.coordinator != standing.coordinator {
+        if before.coordinator != status.coordinator {
             // A leader that was suspected by mistake is not a new one.
-            let leader = standing.coordinator.map(|leader| (leader, standing.term));
+            let leader = status.coordinator.map(|leader| (leader, status.term));
             if P::COORDINATOR == Coordinator::Leader && leader.is_some() && leader != self.past.leader {
                 self.past.leader = leader;
                 shared.counters.leader_changes.fetch_add(1, Relaxed);
             }
-            shared.coordinator.send_replace(standing.coordinator);
+            shared.coordinator.send_replace(status.coordinator);
         }
         if std::mem::replace(&mut self.past.is_open, is_open) != is_open
-            || before.is_isolated != standing.is_isolated
+            || before.is_isolated != status.is_isolated
         {
             shared.signals.send_modify(|signals| {
-                (signals.is_open, signals.is_isolated) = (is_open, standing.is_isolated)
+                (signals.is_open, signals.is_isolated) = (is_open, status.is_isolated)
             });
         }
     }

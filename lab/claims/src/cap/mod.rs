@@ -13,7 +13,7 @@ use synod_simulate::store::Record;
 use synod_simulate::store::{Ask, SCRAP_KEYS};
 
 use crate::lab::{
-    self, Agenda, Consistency, Family, Reading, RunOptionsError, World, is_answered, quantile, took,
+    self, Agenda, Consistency, Reading, RunOptionsError, Simulator, World, is_answered, quantile, took,
 };
 
 /// Where a client is while the network is apart.
@@ -201,10 +201,10 @@ struct Client {
 ///
 /// # Errors
 /// When the protocol cannot run on so many members.
-pub fn run<F: Family>(trial: &Trial<'_>) -> Result<Row, RunOptionsError> {
-    let plan = lab::plan::<F>(trial.seed, trial.nodes, trial.set)?;
+pub fn run(simulator: &dyn Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsError> {
+    let plan = lab::plan(simulator, trial.seed, trial.nodes, trial.set)?;
     let (unit, patience) = (plan.answer, plan.patience);
-    let mut world = World::<F>::new(trial.seed, plan, Default::default());
+    let mut world = simulator.world(trial.seed, plan, Default::default());
     world.hush();
     let mut rng = Rng::new(trial.seed ^ 0xcab);
     // Until somebody leads, and everybody has heard of it.
@@ -248,7 +248,7 @@ pub fn run<F: Family>(trial: &Trial<'_>) -> Result<Row, RunOptionsError> {
             if is_apart && trial.networks == Networks::One {
                 part(&mut world, &sides);
             } else {
-                world.mend_links();
+                world.heal_links();
             }
             continue;
         };
@@ -375,7 +375,7 @@ impl Played {
 const SERVED: f64 = 0.999;
 
 /// The members of each side: the majority, the minority with the leader, and one alone.
-fn sides<F: Family>(world: &World<F>, nodes: u64) -> Vec<(NodeId, Side)> {
+fn sides(world: &World, nodes: u64) -> Vec<(NodeId, Side)> {
     let mut all = lab::everybody(nodes);
     if let Some(leader) = world.leader() {
         all.retain(|id| *id != leader);
@@ -390,7 +390,7 @@ fn sides<F: Family>(world: &World<F>, nodes: u64) -> Vec<(NodeId, Side)> {
     all.into_iter().enumerate().map(|(place, id)| (id, side(place))).collect()
 }
 
-fn part<F: Family>(world: &mut World<F>, sides: &[(NodeId, Side)]) {
+fn part(world: &mut World, sides: &[(NodeId, Side)]) {
     for (place, (one, here)) in sides.iter().enumerate() {
         for (other, _) in sides[place + 1..].iter().filter(|(_, there)| there != here) {
             world.part(*one, *other);
@@ -398,7 +398,7 @@ fn part<F: Family>(world: &mut World<F>, sides: &[(NodeId, Side)]) {
     }
 }
 
-/// What was under way in each slice of the run, and how much of that was answered.
+/// What was in progress in each slice of the run, and how much of that was answered.
 fn slices<'a>(records: impl Iterator<Item = &'a Record>, start: Time, end: Time) -> Vec<(u32, u32)> {
     let mut slices = vec![(0, 0); SLICES];
     let whole = end.since(start).as_nanos();
@@ -414,7 +414,7 @@ fn slices<'a>(records: impl Iterator<Item = &'a Record>, start: Time, end: Time)
 
 /// Reads every acknowledged write that has a key of its own, once all is quiet. These reads are local, because a member that
 /// knows of a loss refuses linearizable ones.
-fn look_for_receipts<F: Family>(world: &mut World<F>, nodes: u64, unit: Duration) -> Receipts {
+fn look_for_receipts(world: &mut World, nodes: u64, unit: Duration) -> Receipts {
     world.run_for(unit * 8);
     // Late replies to the other clients must not be taken for the reader's.
     while world.listen(world.now()).is_some() {}

@@ -6,16 +6,14 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 use synod_chart::{Axis, Chart, Color, page, progress};
-use synod_harness::process::Supervisor;
-use synod_sim::families::{
-    BackupFamily, CausalFamily, MultiPaxosFamily, PaxosFamily, PbftFamily, PowFamily, RaftFamily,
-};
+use synod_rig::Supervisor;
+use synod_simulate::protocols::{BACKUP, CAUSAL, MULTIPAXOS, PAXOS, PBFT, POW, RAFT};
 
 use super::flags::Common;
 use super::programs;
 use super::sheet::{Sheet, Table, time};
 use crate::cap::{self, Networks, Row, SLICES, Side, Trial, Weakened};
-use crate::lab::{Family, Reading};
+use crate::lab::{Reading, Simulator};
 
 /// The flags of `synod cap`.
 #[derive(Args)]
@@ -40,30 +38,32 @@ pub struct Options {
     etcd: Option<PathBuf>,
 }
 
-type Runs = fn(&Trial<'_>) -> Result<Row, crate::lab::RunOptionsError>;
-
 /// A protocol that takes part: its name, its options, how it is run, and the levels that it gives.
 struct Contestant {
     name: &'static str,
     set: &'static [(&'static str, &'static str)],
-    run: Runs,
+    simulator: &'static dyn Simulator,
     readings: &'static [Reading],
 }
 
-fn contestant<F: Family>(name: &'static str, set: &'static [(&'static str, &'static str)]) -> Contestant {
-    Contestant { name, set, run: cap::run::<F>, readings: Reading::given_by::<F>() }
+fn contestant(
+    simulator: &'static dyn Simulator,
+    name: &'static str,
+    set: &'static [(&'static str, &'static str)],
+) -> Contestant {
+    Contestant { name, set, simulator, readings: Reading::given_by(simulator) }
 }
 
 fn contestants() -> Vec<Contestant> {
     vec![
-        contestant::<RaftFamily>("raft", &[]),
-        contestant::<MultiPaxosFamily>("multipaxos", &[]),
-        contestant::<PaxosFamily>("paxos", &[]),
-        contestant::<PbftFamily>("pbft", &[]),
-        contestant::<BackupFamily>("primary-backup sync", &[("replication", "sync")]),
-        contestant::<BackupFamily>("primary-backup async", &[("replication", "async")]),
-        contestant::<CausalFamily>("causal", &[]),
-        contestant::<PowFamily>("pow", &[]),
+        contestant(RAFT, "raft", &[]),
+        contestant(MULTIPAXOS, "multipaxos", &[]),
+        contestant(PAXOS, "paxos", &[]),
+        contestant(PBFT, "pbft", &[]),
+        contestant(BACKUP, "primary-backup sync", &[("replication", "sync")]),
+        contestant(BACKUP, "primary-backup async", &[("replication", "async")]),
+        contestant(CAUSAL, "causal", &[]),
+        contestant(POW, "pow", &[]),
     ]
 }
 
@@ -101,7 +101,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
         };
         let (seed, nodes) = (options.common.seed, options.members);
         let trial = Trial { name: &name, seed, nodes, set: it.set, reading: *reading, networks: *networks };
-        rows.push((it.run)(&trial)?);
+        rows.push(cap::run(it.simulator, &trial)?);
     }
     progress::step(plan.len(), plan.len(), "rows");
     Ok(sheet(options, &rows))

@@ -11,8 +11,8 @@ use clap::Args;
 use serde_json::json;
 use synod_chart::{Axis, Chart, Color, page, progress};
 use synod_check::formats;
-use synod_sim::families::RaftFamily;
 use synod_sim::swarm::Detection;
+use synod_simulate::protocols::RAFT;
 
 use super::flags::Common;
 use super::sheet::{Sheet, Table};
@@ -85,8 +85,8 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
     let (mut lived, mut timed_out): (Vec<LongRunResult>, Vec<LongRunResult>) = Default::default();
     for seed in seed..last {
         progress::step(lived.len(), count as usize, "years");
-        lived.push(year::live::<RaftFamily>(seed, members, &rates, Detection::Adaptive)?);
-        timed_out.push(year::live::<RaftFamily>(seed, members, &rates, Detection::Off)?);
+        lived.push(year::live(RAFT, seed, members, &rates, Detection::Adaptive)?);
+        timed_out.push(year::live(RAFT, seed, members, &rates, Detection::Off)?);
     }
     progress::step(lived.len(), count as usize, "years");
     let (up, success) = (year::up(&lived, seed), year::success(&lived, seed));

@@ -6,17 +6,14 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 use synod_chart::{Axis, Chart, Color, page, progress};
-use synod_harness::cluster::Program;
-use synod_harness::process::Supervisor;
-use synod_sim::families::{
-    BackupFamily, CausalFamily, MultiPaxosFamily, PaxosFamily, PbftFamily, PowFamily, RaftFamily,
-};
-use synod_sim::family::Family;
+use synod_rig::{Program, Supervisor};
+use synod_simulate::protocols::Simulator;
+use synod_simulate::protocols::{BACKUP, CAUSAL, MULTIPAXOS, PAXOS, PBFT, POW, RAFT};
 
 use super::flags::Common;
 use super::programs;
 use super::sheet::{Sheet, Table, time};
-use crate::lab::{Reading, RunOptionsError};
+use crate::lab::Reading;
 use crate::reads::{self, Row, STEPS_MS, Seen, Weather};
 use crate::real;
 use crate::real::histories::{self, Judged};
@@ -69,21 +66,18 @@ type Flags = &'static [(&'static str, &'static str)];
 /// A protocol with its settings.
 struct Subject {
     name: &'static str,
-    protocol: &'static str,
+    simulator: &'static dyn Simulator,
     flags: Flags,
-    readings: fn() -> &'static [Reading],
-    simulate: fn(&str, u64, Weather, Duration, Flags) -> Result<Seen, RunOptionsError>,
 }
 
 impl Subject {
-    const fn new<F: Family>(name: &'static str, flags: Flags) -> Subject {
-        let (readings, simulate) = (Reading::given_by::<F>, reads::run::<F>);
-        Subject { name, protocol: F::NAME, flags, readings, simulate }
+    const fn new(simulator: &'static dyn Simulator, name: &'static str, flags: Flags) -> Subject {
+        Subject { name, simulator, flags }
     }
 
     /// The server that runs it.
     fn program(&self) -> anyhow::Result<Program> {
-        let mut program = programs::synod(self.protocol)?;
+        let mut program = programs::synod(self.simulator.name())?;
         self.name.clone_into(&mut program.name);
         program.flags.extend(self.flags.iter().map(|(flag, value)| format!("--{flag}={value}")));
         Ok(program)
@@ -91,14 +85,14 @@ impl Subject {
 }
 
 static SUBJECTS: [Subject; 8] = [
-    Subject::new::<RaftFamily>("raft", &[]),
-    Subject::new::<MultiPaxosFamily>("multipaxos", &[]),
-    Subject::new::<PaxosFamily>("paxos", &[]),
-    Subject::new::<PbftFamily>("pbft", &[]),
-    Subject::new::<BackupFamily>("primary-backup-sync", &[("replication", "sync")]),
-    Subject::new::<BackupFamily>("primary-backup-async", &[("replication", "async")]),
-    Subject::new::<CausalFamily>("causal", &[]),
-    Subject::new::<PowFamily>("pow", &[]),
+    Subject::new(RAFT, "raft", &[]),
+    Subject::new(MULTIPAXOS, "multipaxos", &[]),
+    Subject::new(PAXOS, "paxos", &[]),
+    Subject::new(PBFT, "pbft", &[]),
+    Subject::new(BACKUP, "primary-backup-sync", &[("replication", "sync")]),
+    Subject::new(BACKUP, "primary-backup-async", &[("replication", "async")]),
+    Subject::new(CAUSAL, "causal", &[]),
+    Subject::new(POW, "pow", &[]),
 ];
 
 fn named(name: &str) -> anyhow::Result<&'static Subject> {
@@ -130,7 +124,7 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
     }
     let subject = named(&options.protocol)?;
     let (name, seed, lasts) = (subject.name, options.common.seed, lasts(options.seconds)?);
-    let seen = (subject.simulate)(name, seed, Weather::Rough, lasts, subject.flags)?;
+    let seen = reads::run(subject.simulator, name, seed, Weather::Rough, lasts, subject.flags)?;
     require_writes(&seen)?;
     let mut table = Table::new(
         "",
@@ -304,9 +298,15 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
         for weather in [Weather::Quiet, Weather::Rough] {
             progress::step(done, chosen.len(), subject.name);
             all.push(if options.real {
-                real::window::run(&subject.program()?, (subject.readings)(), weather, lasts, seed)?
+                real::window::run(
+                    &subject.program()?,
+                    Reading::given_by(subject.simulator),
+                    weather,
+                    lasts,
+                    seed,
+                )?
             } else {
-                (subject.simulate)(subject.name, seed, weather, lasts, subject.flags)?
+                reads::run(subject.simulator, subject.name, seed, weather, lasts, subject.flags)?
             });
         }
     }

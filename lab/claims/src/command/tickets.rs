@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 use synod_chart::{Axis, Chart, Color, page, progress};
-use synod_sim::families::{PaxosFamily, RaftFamily};
+use synod_simulate::protocols::{PAXOS, RAFT};
 
 use super::flags::Common;
 use super::sheet::{Sheet, Table};
@@ -62,11 +62,8 @@ impl Tried {
 
 fn sell(show: &Show) -> anyhow::Result<Sold> {
     // Basic Paxos needs no leader, so each of two cinemas is a member like the other.
-    let sold = if show.way == Way::AskTheOther {
-        tickets::run::<PaxosFamily>(show)
-    } else {
-        tickets::run::<RaftFamily>(show)
-    };
+    let sold =
+        if show.way == Way::AskTheOther { tickets::run(PAXOS, show) } else { tickets::run(RAFT, show) };
     Ok(sold?)
 }
 

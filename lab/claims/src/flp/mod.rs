@@ -49,7 +49,7 @@ pub struct Lasso {
     pub heard: BTreeMap<u64, usize>,
     /// The most deliveries for which any message was kept back, over all laps.
     pub longest_wait: u64,
-    /// Messages under way when a lap begins: the same number each time.
+    /// Messages in progress when a lap begins: the same number each time.
     pub under_way: usize,
     /// At each lap's beginning both decisions were possible still: the schedules that show it were run.
     pub bivalent: bool,

@@ -2,7 +2,7 @@
 //!
 //! The processes are the shipped protocols, each behind [`Protocol`](synod_core::Protocol), with disks that are as fast as thought. There are no
 //! clocks: nothing happens but that a process receives a message. The network loses nothing; a scheduler may only keep a message back. So a
-//! configuration follows from the inputs and the choices made since, and is built anew from them wherever the search needs one.
+//! configuration follows from the inputs and the choices made since, and is built again from them wherever the search needs one.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,7 +14,7 @@ use synod_core::{
     Time,
 };
 
-/// A message under way.
+/// A message in progress.
 pub(super) struct Flight<M> {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
@@ -124,8 +124,8 @@ impl<P: Protocol> System<P> {
         self.processes.iter().find_map(|process| process.decided)
     }
 
-    /// Everything that the processes hold and that is under way, with rounds and ballots counted from the oldest that still matters: two
-    /// configurations that look alike go on alike.
+    /// Everything that the processes hold and that is in progress, with rounds and ballots counted from the oldest that
+    /// still matters: two configurations that look alike go on alike.
     pub(super) fn looks(&self) -> String {
         let mut text = String::new();
         for process in &self.processes {

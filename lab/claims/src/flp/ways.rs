@@ -118,7 +118,8 @@ fn round(n: usize, faults: usize, heard: usize, ones: usize) -> Vec<f64> {
         if chance == 0.0 {
             continue;
         }
-        // Who proposed it goes on with it, unless it hears of enough others to decide; who did not may hear of none, and throws the coin.
+        // Who proposed it continues with it, unless it hears of enough others to decide; who did not may hear of none,
+        // and throws the coin.
         let few = |own: usize, least: usize| -> f64 {
             (least..=faults)
                 .filter(|count| *count >= own)

@@ -7,7 +7,7 @@ use serde::Serialize;
 use synod_core::{NodeId, Rng};
 
 use super::YEAR;
-use crate::lab::{self, Family, World};
+use crate::lab::{self, World};
 
 /// Why a member, or all of them, are not there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -15,7 +15,7 @@ use crate::lab::{self, Family, World};
 pub enum Cause {
     /// A process ends, and is started again.
     Crash,
-    /// A new release: each member is started anew, one after the other.
+    /// A new release: each member is started again, one after the other.
     Upgrade,
     /// A process or its machine stands still.
     Pause,
@@ -167,7 +167,7 @@ impl ActiveFaults {
     }
 
     /// Begins or ends a fault.
-    pub(super) fn apply<F: Family>(&mut self, world: &mut World<F>, change: &Change) {
+    pub(super) fn apply(&mut self, world: &mut World, change: &Change) {
         let Change { cause, member, edge, .. } = *change;
         if edge == Edge::Ends {
             let place = self.faults.iter().position(|fault| *fault == (cause, member));
@@ -182,8 +182,8 @@ impl ActiveFaults {
             (Cause::Pause, Edge::Ends) => {}
             (Cause::Cut, Edge::Begins(_)) => others.for_each(|other| world.part(member, other)),
             (Cause::Cut, Edge::Ends) => others.for_each(|other| {
-                world.mend_one_way(member, other);
-                world.mend_one_way(other, member);
+                world.heal_one_way(member, other);
+                world.heal_one_way(other, member);
             }),
             (_, Edge::Begins(_)) => hit.into_iter().for_each(|id| world.take_down(id)),
             (_, Edge::Ends) => {

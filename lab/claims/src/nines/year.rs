@@ -22,7 +22,7 @@ use synod_sim::swarm::Detection;
 
 use super::faults::{ActiveFaults, Cause, Change, Edge, Rates, calendar};
 use super::{Share, YEAR};
-use crate::lab::{self, Agenda, Family, ReadLevel, RunOptionsError, World, is_answered};
+use crate::lab::{self, Agenda, ReadLevel, RunOptionsError, Simulator, World, is_answered};
 
 /// A wait of this length does not count as down-time.
 pub const LIMIT: Duration = Duration::from_millis(100);
@@ -113,8 +113,8 @@ impl Answers {
 }
 
 /// A year in progress.
-struct Year<F: Family> {
-    world: World<F>,
+struct Year {
+    world: World,
     nodes: u64,
     faults: ActiveFaults,
     agenda: Agenda,
@@ -128,7 +128,7 @@ struct Year<F: Family> {
     result: LongRunResult,
 }
 
-impl<F: Family> Year<F> {
+impl Year {
     /// Runs the clients until `end`; returns the start and the end of each outage that ended in that time.
     fn run_clients(&mut self, end: Time) -> Vec<(Time, Time)> {
         let mut outages = Vec::new();
@@ -219,13 +219,15 @@ impl<F: Family> Year<F> {
 ///
 /// # Errors
 /// When the protocol cannot run on so many members.
-pub fn live<F: Family>(
+pub fn live(
+    simulator: &dyn Simulator,
     seed: u64,
     nodes: u64,
     rates: &Rates,
     detection: Detection,
 ) -> Result<LongRunResult, RunOptionsError> {
-    let mut plan = lab::plan::<F>(
+    let mut plan = lab::plan(
+        simulator,
         seed,
         nodes,
         &[("election_timeout", "1s"), ("election_jitter", "1s"), ("heartbeat", "100ms")],
@@ -235,7 +237,7 @@ pub fn live<F: Family>(
     (plan.detection, plan.waits_for_leader) = (detection, true);
     // Without snapshots each restart would replay the whole year.
     plan.snapshot_every = 1000;
-    let mut world = World::<F>::new(seed, plan, Default::default());
+    let mut world = simulator.world(seed, plan, Default::default());
     world.hush();
     world.run_for(STEADY * 4);
     let mut rng = Rng::new(seed ^ 0x91_9e5);
@@ -275,10 +277,10 @@ pub fn live<F: Family>(
 }
 
 /// Whether another member than the one that led reacts to its silence: it campaigns, or the term has changed.
-fn is_noticed<F: Family>(world: &World<F>, nodes: u64, leader: NodeId, term: u64) -> bool {
+fn is_noticed(world: &World, nodes: u64, leader: NodeId, term: u64) -> bool {
     let others = lab::everybody(nodes).into_iter().filter(|id| *id != leader);
     others
-        .filter_map(|id| world.standing(id))
+        .filter_map(|id| world.role_and_term(id))
         .any(|(role, now)| now > term || matches!(role, Role::Candidate | Role::PreCandidate))
 }
 

@@ -7,11 +7,11 @@ use anyhow::Result;
 use serde::Serialize;
 use synod_check::verdict::Level;
 use synod_core::{Rng, Time};
-use synod_harness::cluster::{Cluster, Program};
+use synod_rig::{Cluster, Program};
 use synod_simulate::store::Ask;
 use synod_simulate::store::Record;
 
-use super::{Part, Stage, play};
+use super::{Part, Stage, members, play};
 use crate::lab::{self, Reading, is_answered};
 use crate::reads::{self, Staleness};
 
@@ -75,7 +75,7 @@ const MEMBERS: usize = 3;
 /// # Errors
 /// When members cannot run, or somebody wants to stop.
 pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> Result<Judged> {
-    let cluster = Cluster::start(program, MEMBERS, None)?;
+    let cluster = members::start(program, MEMBERS)?;
     let all: Vec<usize> = (0..MEMBERS).collect();
     let mut parts: Vec<Part> = (0..KEYS)
         .map(|key| Part { writes: Some(key), reading, near: all.clone(), think: Duration::from_millis(2) })
@@ -96,24 +96,24 @@ pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> R
             if stage.is_over() {
                 break;
             }
-            cluster.supervise()?;
+            members::check_running(&cluster)?;
             let member = rng.below(MEMBERS as u64) as usize;
             let lasts = rng.span(Duration::from_millis(100), Duration::from_millis(2500));
             let kind = rng.below(3) as usize;
             faults[kind] += 1;
             match kind {
                 0 => {
-                    cluster.kill(member);
+                    cluster.member(member).kill();
                     stage.wait(lasts / 4);
-                    cluster.restart(member)?;
+                    cluster.member(member).start()?;
                 }
                 1 => {
-                    cluster.pause(member);
+                    cluster.member(member).pause();
                     stage.wait(lasts);
-                    cluster.resume(member);
+                    cluster.member(member).resume();
                 }
                 _ => {
-                    cluster.partition(|other| other == member);
+                    cluster.isolate(member);
                     stage.wait(lasts);
                     cluster.heal();
                 }
@@ -155,7 +155,7 @@ pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> R
 /// Waits until every member answers writes.
 pub(super) fn warm_up(program: &Program, cluster: &Cluster, parts: &[Part], seed: u64) -> Result<()> {
     for _ in 0..60 {
-        cluster.supervise()?;
+        members::check_running(cluster)?;
         let stage = Stage::new(1, u64::MAX, Duration::from_secs(1), seed);
         let reading = parts.first().map_or(Reading::Eventual, |part| part.reading);
         let probes: Vec<Part> = (0..cluster.size())

@@ -1,18 +1,12 @@
-//! A client of one member at a time, over the JSON gateway that etcd has, too. It keeps the session token, which the
-//! harness's gRPC client does not see.
+//! A client of one member at a time, over the JSON gateway that etcd has, too. It keeps the session token.
 
-use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use serde_json::{Value, json};
-use synod_harness::cluster::Program;
-use synod_net::PeerSecurity;
-use synod_net::http::{Connection, Request, Response};
-use tokio::runtime::Runtime;
+use synod_rig::{Program, http};
 
 use crate::lab::Reading;
 
@@ -21,7 +15,7 @@ use crate::lab::Reading;
 pub(super) enum Answer {
     /// What the key holds; 0 where there is nothing, and after a write.
     Said(u64),
-    /// It was never sent, or refused for good.
+    /// It was never sent, or refused permanently.
     Refused,
     /// It is unknown whether it was carried out.
     Unknown,
@@ -31,14 +25,14 @@ pub(super) enum Answer {
 pub(super) struct Client {
     server: Server,
     patience: Duration,
-    connection: Option<BlockingConnection>,
+    connection: Option<http::Client>,
     /// The session's token, where the server gives any.
     token: String,
 }
 
 impl Client {
     pub(super) fn new(program: &Program, patience: Duration) -> Client {
-        let server = if program.subcommand.is_some() { Server::Synod } else { Server::Etcd };
+        let server = if program.is_synod() { Server::Synod } else { Server::Etcd };
         Client { server, patience, connection: None, token: String::new() }
     }
 
@@ -81,34 +75,25 @@ impl Client {
         session: Session,
         consistency: Option<&str>,
     ) -> Result<Value, Answer> {
-        let mut request = Request::post(path).header("content-type", "application/json");
+        let connection = match &mut self.connection {
+            Some(connection) if connection.address() == at => connection,
+            other => other.insert(http::Client::new(at).with_timeout(self.patience)),
+        };
+        connection.headers.clear();
         if session == Session::Kept && !self.token.is_empty() {
-            request = request.header("synod-session", &self.token);
+            connection.headers.push(("synod-session".to_owned(), self.token.clone()));
         }
         if let Some(consistency) = consistency {
-            request = request.header("synod-consistency", consistency);
+            connection.headers.push(("synod-consistency".to_owned(), consistency.to_owned()));
         }
-        let request = request.body(Bytes::from(body.to_string())).map_err(|_| Answer::Refused)?;
-        let connection = match &mut self.connection {
-            Some(connection) if connection.to == at => connection,
-            other => other.insert(BlockingConnection::open(at, self.patience).map_err(|_| Answer::Refused)?),
-        };
-        match connection.send(request) {
-            Ok(response) if response.status() == 200 => {
-                if let Some(token) =
-                    response.headers().get("synod-session").and_then(|token| token.to_str().ok())
-                {
-                    token.clone_into(&mut self.token);
-                }
-                serde_json::from_slice(response.body()).map_err(|_| Answer::Unknown)
-            }
-            // An error may come after the write was proposed.
-            Ok(_) => Err(Answer::Unknown),
-            Err(_) => {
-                self.connection = None;
-                Err(Answer::Unknown)
-            }
+        connection.connect().map_err(|_| Answer::Refused)?;
+        let response = connection.post(path, body.to_string()).map_err(|_| Answer::Unknown)?;
+        // An error may come after the write was proposed.
+        let answer = response.json().map_err(|_| Answer::Unknown)?;
+        if let Some(token) = response.header("synod-session") {
+            token.clone_into(&mut self.token);
         }
+        Ok(answer)
     }
 }
 
@@ -129,23 +114,4 @@ enum Session {
 
 fn session(reading: Reading) -> Session {
     if matches!(reading, Reading::Sequential | Reading::Causal) { Session::Kept } else { Session::None }
-}
-
-/// A blocking HTTP connection.
-struct BlockingConnection {
-    to: SocketAddr,
-    connection: Connection,
-    runtime: Runtime,
-}
-
-impl BlockingConnection {
-    fn open(to: SocketAddr, timeout: Duration) -> io::Result<BlockingConnection> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let connection = runtime.block_on(Connection::open(&to.into(), &PeerSecurity::default(), timeout))?;
-        Ok(BlockingConnection { to, connection, runtime })
-    }
-
-    fn send(&mut self, request: Request<Bytes>) -> io::Result<Response<Bytes>> {
-        self.runtime.block_on(self.connection.send(request))
-    }
 }

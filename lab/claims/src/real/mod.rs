@@ -1,10 +1,11 @@
-//! The same experiments with real members, on the cluster of `synod test --cluster`: processes, disks, sockets, `kill -9`,
+//! The same experiments with real members, on the cluster rig: processes, disks, sockets, `kill -9`,
 //! and partitions.
 //!
 //! What clients do and hear is written down as the simulator does it, so the same code measures both.
 
 pub mod histories;
 mod http;
+mod members;
 pub mod partition;
 pub mod window;
 
@@ -14,8 +15,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use synod_core::{NodeId, Rng, Time};
-use synod_harness::cluster::{Cluster, Program};
-use synod_harness::process::interrupted;
+use synod_rig::{Cluster, Program, interrupted};
 use synod_simulate::store::{Answer as Told, Ask, Pair, Said};
 use synod_simulate::store::{Ended, Record};
 
@@ -139,7 +139,7 @@ fn perform(
     while !stage.is_over() {
         stage.asked.fetch_add(1, Relaxed);
         let member = part.near[rng.below(part.near.len() as u64) as usize];
-        let at = cluster.endpoint(member);
+        let at = cluster.member(member).client;
         let invoked = stage.now();
         let (ask, answer) = match part.writes {
             Some(key) => {

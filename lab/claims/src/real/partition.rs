@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use synod_core::Time;
-use synod_harness::cluster::{Cluster, Program};
+use synod_rig::Program;
 use synod_simulate::store::Record;
 
 use super::histories::{rest, warm_up};
-use super::{Part, Stage, play};
+use super::{Part, Stage, members, play};
 use crate::cap::{Networks, Played, Receipts, Row, Side};
 use crate::lab::Reading;
 use crate::reads;
@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// # Errors
 /// When members cannot run, or somebody wants to stop.
 pub fn run(program: &Program, reading: Reading, seed: u64) -> Result<Row> {
-    let cluster = Cluster::start(program, MEMBERS, None)?;
+    let cluster = members::start(program, MEMBERS)?;
     let part = |member: usize, writes: Option<u64>| Part {
         writes,
         reading,
@@ -52,7 +52,7 @@ pub fn run(program: &Program, reading: Reading, seed: u64) -> Result<Row> {
         cluster.heal();
         heal = stage.now();
         stage.wait(PHASES[2]);
-        cluster.supervise()
+        members::check_running(&cluster)
     })?;
     let end = stage.now();
     let mut records: Vec<Record> = told.iter().map(|(_, record)| *record).collect();

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use synod_core::{Rng, Time};
-use synod_harness::cluster::{Cluster, Program};
+use synod_rig::{Cluster, Program};
 use synod_simulate::store::Record;
 
 use super::http::{Answer, Client};
-use super::{Part, Stage, histories, name, play};
+use super::{Part, Stage, histories, members, name, play};
 use crate::lab::Reading;
 use crate::reads::{self, KEYS, READERS, Seen, Settled, Weather};
 
@@ -28,7 +28,7 @@ pub fn run(
     lasts: Duration,
     seed: u64,
 ) -> Result<Seen> {
-    let cluster = Cluster::start(program, MEMBERS, None)?;
+    let cluster = members::start(program, MEMBERS)?;
     let part = |writes, reading, think| Part {
         writes,
         reading,
@@ -44,10 +44,10 @@ pub fn run(
         let (mut rng, spell) = (Rng::new(seed), lasts / 12);
         while stage.now() < Time::ZERO + lasts && !stage.is_over() {
             stage.wait(spell * 2);
-            cluster.supervise()?;
+            members::check_running(&cluster)?;
             if weather == Weather::Rough {
                 let alone = rng.below(MEMBERS as u64) as usize;
-                cluster.partition(|member| member == alone);
+                cluster.isolate(alone);
                 stage.wait(spell);
                 cluster.heal();
             }
@@ -76,7 +76,7 @@ fn settle(program: &Program, cluster: &Cluster, stage: &Stage, told: &[(usize, R
     let end = stage.now() + PATIENCE;
     while stage.now() < end {
         let mut shown = clients.iter_mut().enumerate().map(|(place, client)| {
-            let at = cluster.endpoint(place);
+            let at = cluster.member(place).client;
             let ask = |key| client.get(at, &name(key), Reading::Eventual);
             (0..KEYS).map(ask).collect::<Vec<Answer>>()
         });

@@ -6,7 +6,7 @@
 //! - *Ask the other one first*: a cluster of two in which every decision needs both.
 //! - *A third party*: a cluster elsewhere keeps the tickets, and a sale is a transaction that compares.
 //! - *Odd and even hours*: a cinema sells in its own hours alone, by its own clock. As a lease that spares questions this is fine; as the only
-//!   thing that keeps the two apart it is not, because clocks drift and a sale may be under way when the hour ends.
+//!   thing that keeps the two apart it is not, because clocks drift and a sale may be in progress when the hour ends.
 //! - *A lock*: its holder sells; it ends when its holder is not heard of. The same holds of it.
 //! - *A look, then a write*: the nearest replica says what is left.
 //!
@@ -24,7 +24,7 @@ use synod_core::{NodeId, Rng, Time};
 use synod_simulate::store::Ask;
 use synod_simulate::store::{Ended, Record};
 
-use crate::lab::{self, Agenda, Family, FaultKind, FaultSet, ReadLevel, RunOptionsError, World};
+use crate::lab::{self, Agenda, FaultKind, FaultSet, ReadLevel, RunOptionsError, Simulator, World};
 pub use keys::SEATS_MAX;
 use keys::{LOCK_KEY, SEATS_KEY, pack};
 use seller::{Next, Seller};
@@ -82,18 +82,18 @@ pub struct Sold {
 ///
 /// # Errors
 /// When the protocol cannot run on so many replicas.
-pub fn run<F: Family>(show: &Show) -> Result<Sold, RunOptionsError> {
+pub fn run(simulator: &dyn Simulator, show: &Show) -> Result<Sold, RunOptionsError> {
     let nodes = show.way.replicas();
     let mut plan = match show.weather {
-        Weather::Quiet => lab::plan::<F>(show.seed, nodes, &[])?,
+        Weather::Quiet => lab::plan(simulator, show.seed, nodes, &[])?,
         Weather::Rough => {
             let faults = FaultSet::all().without(FaultKind::Byzantine).without(FaultKind::Members);
-            lab::rough_plan::<F>(show.seed, nodes, &[], faults, show.lasts)?
+            lab::rough_plan(simulator, show.seed, nodes, &[], faults, show.lasts)?
         }
     };
     plan.patience = plan.answer;
     let unit = plan.answer;
-    let mut world = World::<F>::new(show.seed, plan, Default::default());
+    let mut world = simulator.world(show.seed, plan, Default::default());
     world.hush();
     let mut rng = Rng::new(show.seed ^ 0x71c_4e75);
     let mut serial = 1;
@@ -160,8 +160,8 @@ enum Opening {
 }
 
 /// Writes what sellers begin with, once.
-fn open<F: Family>(
-    world: &mut World<F>,
+fn open(
+    world: &mut World,
     opener: usize,
     nodes: u64,
     (key, value): (u64, u64),
@@ -186,7 +186,7 @@ fn open<F: Family>(
     }
 }
 
-fn closed<F: Family>(show: &Show, world: &World<F>, sales: Vec<Sale>, opened: Time) -> Sold {
+fn closed(show: &Show, world: &World, sales: Vec<Sale>, opened: Time) -> Sold {
     let customers = sales.len() as u64;
     let (mut seats, mut resold) = (BTreeSet::new(), None);
     for sale in &sales {

@@ -7,17 +7,16 @@ use std::time::Instant;
 
 use clap::Args;
 use synod_sim::endurance::LongRun;
-use synod_sim::family::Family;
 
 use super::into;
-use crate::store::StoreSubject;
+use crate::protocols;
 
 /// Duration and fault rate
 #[derive(Args)]
 pub(crate) struct Options {
     /// The protocol
     #[arg(long, default_value = "raft")]
-    pub(super) protocol: String,
+    protocol: String,
 
     /// Simulated days
     #[arg(long, default_value_t = 365)]
@@ -36,13 +35,14 @@ pub(crate) struct Options {
     into: PathBuf,
 }
 
-pub(super) fn run<F: Family>(options: &Options) -> anyhow::Result<ExitCode> {
+pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
+    let simulator = protocols::find(&options.protocol)?;
     anyhow::ensure!((1..=3650).contains(&options.days), "--days {}: 1 to 3650 are possible", options.days);
     anyhow::ensure!((1..=1000).contains(&options.hours), "--hours {}: 1 to 1000 are possible", options.hours);
     let life = LongRun { days: options.days, seed: options.seed, hours: options.hours };
     let began = Instant::now();
     let shows = std::io::stderr().is_terminal();
-    let lived = life.live::<F, StoreSubject>(|day, decided| {
+    let lived = simulator.endure(&life, &mut |day, decided| {
         if shows || day % 10 == 0 {
             let speed = day as f64 * 86_400.0 / began.elapsed().as_secs_f64();
             let end = if shows { '\r' } else { '\n' };

@@ -2,7 +2,7 @@
 //!
 //! It runs one seed or many, possibly as a shard of a larger campaign, records a run as text, diagram or ShiViz log,
 //! replays scripts, and reproduces the papers' figures and the table of mutants. Each protocol is described to the
-//! simulator by a [`Family`].
+//! simulator by a [`Simulator`].
 
 mod attack;
 mod endure;
@@ -29,13 +29,13 @@ use std::time::Instant;
 use clap::{Args, Subcommand};
 use synod_chart::progress;
 use synod_core::{NodeId, Time};
-use synod_sim::family::Family;
+use synod_sim::diagram;
 use synod_sim::report::Report;
 use synod_sim::swarm::RunOptions;
-use synod_sim::sweep::GoOn;
+use synod_sim::sweep::Proceed;
 use synod_sim::trace::{self, Filter, Recorder};
-use synod_sim::{diagram, script};
 
+use crate::protocols::{self, Simulator};
 use crate::store;
 use run_args::RunArgs;
 
@@ -127,14 +127,14 @@ pub fn run(options: &Options) -> ExitCode {
     let result = match &options.action {
         Some(Action::Merge { files, json, details }) => merge(files, *json, *details),
         Some(Action::Script { protocol, file }) => replay(protocol, file),
-        Some(Action::Endure(options)) => row(&options.protocol).and_then(|row| (row.endure)(options)),
+        Some(Action::Endure(options)) => endure::run(options),
         Some(Action::Attack(options)) => attack::run(options),
         Some(Action::Generals(options)) => generals::run(options),
         Some(Action::Papers(options)) => papers::run(options),
         Some(Action::Messages) => messages::run(),
         #[cfg(feature = "mutants")]
-        Some(Action::Mutants(options)) => row(&options.protocol).and_then(|row| (row.mutants)(options)),
-        None => row(&options.run.protocol).and_then(|row| (row.simulate)(options)),
+        Some(Action::Mutants(options)) => mutants::run(options),
+        None => simulate(options),
     };
     result.unwrap_or_else(|error| {
         eprintln!("synod simulate: {error:#}");
@@ -142,64 +142,27 @@ pub fn run(options: &Options) -> ExitCode {
     })
 }
 
-/// What can be run with a protocol.
-struct Row {
-    name: &'static str,
-    simulate: fn(&Options) -> anyhow::Result<ExitCode>,
-    replay: fn(&str) -> Result<(String, u64), script::ScriptError>,
-    endure: fn(&endure::Options) -> anyhow::Result<ExitCode>,
-    #[cfg(feature = "mutants")]
-    mutants: fn(&mutants::Options) -> anyhow::Result<ExitCode>,
-}
-
-impl Row {
-    const fn of<F: Family>() -> Row {
-        Row {
-            name: F::NAME,
-            simulate: simulate::<F>,
-            replay: |text| script::replay_with_hash(text, script::Runner::of::<F>()),
-            endure: endure::run::<F>,
-            #[cfg(feature = "mutants")]
-            mutants: mutants::run::<F>,
-        }
-    }
-}
-
-macro_rules! rows {
-    ($($module:ident: $protocol:ident,)*) => {
-        &[$(Row::of::<synod_sim::families::Simulated<synod_protocols::$module::$protocol>>()),*]
-    };
-}
-
-const ROWS: &[Row] = synod_protocols::each_protocol!(rows);
-
-fn row(name: &str) -> anyhow::Result<&'static Row> {
-    ROWS.iter().find(|row| row.name == name).ok_or_else(|| {
-        let names: Vec<&str> = ROWS.iter().map(|row| row.name).collect();
-        anyhow::anyhow!("there is no protocol `{name}` in the simulator; there are: {}", names.join(", "))
-    })
-}
-
-fn simulate<F: Family>(options: &Options) -> anyhow::Result<ExitCode> {
+fn simulate(options: &Options) -> anyhow::Result<ExitCode> {
+    let simulator = protocols::find(&options.run.protocol)?;
     if options.run.lists_faults() {
         return Ok(ExitCode::SUCCESS);
     }
     let wishes = options.run.wishes()?;
     if let Some(path) = &options.trace {
         anyhow::ensure!(options.seeds == 1, "--trace records one seed: leave --seeds out");
-        record::<F>(options, &wishes, path)?;
+        record(simulator, options, &wishes, path)?;
     }
     if let Some(path) = &options.history {
         anyhow::ensure!(
             options.seeds == 1,
             "--history writes what one seed's clients saw: leave --seeds out"
         );
-        write_history::<F>(options, &wishes, path)?;
+        write_history(simulator, options, &wishes, path)?;
     }
     let (part, parts) = shard::parse(options.shard.as_deref())?;
     let last = options.run.seed.checked_add(options.seeds);
     let last = last.ok_or_else(|| anyhow::anyhow!("--seed and --seeds together are beyond 2^64"))?;
-    let seeds = (options.run.seed..last).filter(|seed| seed % parts == part);
+    let mut seeds = (options.run.seed..last).filter(|seed| seed % parts == part);
     let all = options.seeds.div_ceil(parts);
     let began = Instant::now();
     let (mut done, mut failed, mut simulated) = (0u64, 0u64, 0.0);
@@ -207,7 +170,7 @@ fn simulate<F: Family>(options: &Options) -> anyhow::Result<ExitCode> {
     let (is_interrupted, mut stopped) = (interrupted(), false);
     // A protocol's panic is a finding and is reported as such, without a backtrace in the middle of the progress bar.
     std::panic::set_hook(Box::new(|_| {}));
-    let report = store::campaign::<F>(seeds, &wishes, |_, outcome| {
+    let report = simulator.campaign(&mut seeds, &wishes, &mut |_, outcome| {
         done += 1;
         failed += u64::from(outcome.violation.is_some());
         simulated += outcome.simulated.as_secs_f64();
@@ -221,7 +184,7 @@ fn simulate<F: Family>(options: &Options) -> anyhow::Result<ExitCode> {
         }
         let over = options.minutes.is_some_and(|minutes| wall > minutes * 60.0);
         stopped = over || is_interrupted.load(Relaxed);
-        if stopped { GoOn::No } else { GoOn::Yes }
+        if stopped { Proceed::No } else { Proceed::Yes }
     });
     let _ = std::panic::take_hook();
     if shows {
@@ -281,17 +244,22 @@ fn show(report: &Report, json: bool, details: bool) -> anyhow::Result<ExitCode> 
 }
 
 /// Runs one seed with a recorder and writes the trace.
-fn record<F: Family>(options: &Options, wishes: &RunOptions, path: &Path) -> anyhow::Result<()> {
-    let outcome = store::run::<F>(options.run.seed, wishes, Recorder::recording())?;
+fn record(
+    simulator: &dyn Simulator,
+    options: &Options,
+    wishes: &RunOptions,
+    path: &Path,
+) -> anyhow::Result<()> {
+    let outcome = simulator.run(options.run.seed, wishes, Recorder::recording())?;
     let filter = filter(&options.only);
     let extension = path.extension().and_then(|extension| extension.to_str());
     let content = match extension {
         Some("html") => {
-            let command = synod_sim::report::command(F::NAME, options.run.seed, wishes);
+            let command = synod_sim::report::command(simulator.name(), options.run.seed, wishes);
             let run = diagram::Run {
-                protocol: F::NAME,
+                protocol: simulator.name(),
                 command: &command,
-                term: F::term,
+                term: simulator.term_names(),
                 violation: outcome.violation.as_ref(),
                 happenings: &outcome.happenings,
             };
@@ -310,10 +278,15 @@ fn record<F: Family>(options: &Options, wishes: &RunOptions, path: &Path) -> any
 }
 
 /// Runs one seed and writes its clients' history.
-fn write_history<F: Family>(options: &Options, wishes: &RunOptions, path: &Path) -> anyhow::Result<()> {
-    let outcome = store::run::<F>(options.run.seed, wishes, Recorder::default())?;
+fn write_history(
+    simulator: &dyn Simulator,
+    options: &Options,
+    wishes: &RunOptions,
+    path: &Path,
+) -> anyhow::Result<()> {
+    let outcome = simulator.run(options.run.seed, wishes, Recorder::default())?;
     let model = store::history::model(outcome.level);
-    let name = format!("{}, seed {}", F::NAME, options.run.seed);
+    let name = format!("{}, seed {}", simulator.name(), options.run.seed);
     let lines = store::lines::lines(&name, &outcome.records, model);
     std::fs::write(path, lines).map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
     let shown = path.display();
@@ -359,7 +332,7 @@ fn merge(files: &[PathBuf], json: bool, details: bool) -> anyhow::Result<ExitCod
 fn replay(protocol: &str, file: &Path) -> anyhow::Result<ExitCode> {
     let text =
         std::fs::read_to_string(file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
-    let result = (row(protocol)?.replay)(&text);
+    let result = protocols::find(protocol)?.replay(&text);
     // The error begins with line and column.
     let (text, hash) = result.map_err(|error| anyhow::anyhow!("{}:{error}", file.display()))?;
     print!("{text}");

@@ -6,20 +6,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use synod_sim::family::Family;
-use synod_sim::hunt::{Hunt, HuntResult, mutants};
+use synod_sim::hunt::{Hunt, HuntResult};
 use synod_sim::mutants::Mutant;
 use synod_sim::swarm::RunOptionsError;
 
 use super::shard;
-use crate::store::StoreSubject;
+use crate::protocols;
 
 /// Find every mutant, and write the table
 #[derive(Args)]
 pub(crate) struct Options {
     /// The protocol; the mutants of log, store and replica run with Raft
     #[arg(long, default_value = "raft")]
-    pub(super) protocol: String,
+    protocol: String,
 
     /// Most seeds to try for each mutant
     #[arg(long, default_value_t = 10_000)]
@@ -46,16 +45,18 @@ pub(crate) struct Options {
     threads: Option<usize>,
 }
 
-pub(super) fn run<F: Family>(options: &Options) -> anyhow::Result<ExitCode> {
+pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
+    let simulator = protocols::find(&options.protocol)?;
     let (shard, shards) = shard::parse(options.shard.as_deref())?;
-    let chosen: Vec<Mutant> = mutants::<F, StoreSubject>()
+    let chosen: Vec<Mutant> = simulator
+        .mutants()
         .into_iter()
         .filter(|mutant| options.only.as_ref().is_none_or(|name| name == mutant.name))
         .enumerate()
         .filter(|(place, _)| *place as u64 % shards == shard)
         .map(|(_, mutant)| mutant)
         .collect();
-    anyhow::ensure!(!chosen.is_empty(), "{} has no mutant of that name", F::NAME);
+    anyhow::ensure!(!chosen.is_empty(), "{} has no mutant of that name", simulator.name());
     let hunt = Hunt { seeds_max: options.seeds, safety: Duration::from_secs(options.seconds) };
     std::panic::set_hook(Box::new(|_| {}));
     let threads =
@@ -68,7 +69,7 @@ pub(super) fn run<F: Family>(options: &Options) -> anyhow::Result<ExitCode> {
             Some(next.fetch_add(1, Ordering::Relaxed)).and_then(|place| Some((place, *chosen.get(place)?)))
         {
             let began = Instant::now();
-            let hit = hunt.hunt::<F, StoreSubject>(&mutant)?;
+            let hit = simulator.hunt(&hunt, &mutant)?;
             let took = began.elapsed();
             eprintln!("{:<26} {hit:?} in {took:.1?}", mutant.name);
             found.push((place, HuntResult { mutant, hit, took }));
@@ -86,7 +87,7 @@ pub(super) fn run<F: Family>(options: &Options) -> anyhow::Result<ExitCode> {
     }
     found.sort_by_key(|(place, _)| *place);
     let found: Vec<HuntResult> = found.into_iter().map(|(_, found)| found).collect();
-    let table = hunt.table(F::NAME, &found);
+    let table = hunt.table(simulator.name(), &found);
     if options.into.as_os_str() == "-" {
         print!("{table}");
     } else {

@@ -14,12 +14,11 @@ use std::time::Duration;
 use clap::Args;
 use synod_chart::{Axis, Chart, Color};
 use synod_core::{NodeId, Rng, Time};
-use synod_sim::families::RaftFamily;
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::Recorder;
 
-use crate::store::{self, World};
+use crate::protocols::{Plan, RAFT};
 
 /// Write the tables and figures into a folder
 #[derive(Args)]
@@ -78,15 +77,11 @@ struct Curve {
     times: Vec<f64>,
 }
 
-fn plan_of(
-    seed: u64,
-    nodes: u64,
-    set: &[(&str, String)],
-) -> anyhow::Result<synod_sim::world::PlanOf<RaftFamily>> {
+fn plan_of(seed: u64, nodes: u64, set: &[(&str, String)]) -> anyhow::Result<Plan> {
     let set = set.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
     let wishes =
         RunOptions { nodes: Some(nodes), faults: FaultSet::NONE, options: set, ..RunOptions::default() };
-    let mut plan = store::draw::<RaftFamily>(seed, &wishes)?;
+    let mut plan = RAFT.draw(seed, &wishes)?;
     // The papers measure Raft's own timeouts, without a failure detector or a preferred leader.
     (plan.detection, plan.preferred) = (synod_sim::swarm::Detection::Off, Vec::new());
     Ok(plan)
@@ -115,9 +110,9 @@ fn measure(jitter: u64, on_its_way: u64, trials: u64) -> anyhow::Result<Curve> {
 }
 
 /// One trial: how long the cluster is without a leader, in milliseconds.
-fn election(seed: u64, plan: synod_sim::world::PlanOf<RaftFamily>) -> f64 {
+fn election(seed: u64, plan: Plan) -> f64 {
     let mut rng = Rng::new(seed ^ 0xf16);
-    let mut world = World::<RaftFamily>::new(seed, plan, Recorder::default());
+    let mut world = RAFT.world(seed, plan, Recorder::default());
     let step = Duration::from_millis(50);
     // The first leader must be stable for a while. Without randomness that may itself take long.
     let mut reign = 0;
@@ -138,11 +133,11 @@ fn election(seed: u64, plan: synod_sim::world::PlanOf<RaftFamily>) -> f64 {
     }
     world.submit(leader);
     world.run_for(Duration::from_millis(16));
-    behind.iter().for_each(|id| world.mend_one_way(leader, *id));
+    behind.iter().for_each(|id| world.heal_one_way(leader, *id));
     world.run_for(Duration::from_millis(75) + rng.span(Duration::ZERO, Duration::from_millis(75)));
     let (_, _, term) = world.elected().unwrap_or((Time::ZERO, leader, 0));
     world.take_down(leader);
-    world.mend_links();
+    world.heal_links();
     let crashed = world.now();
     loop {
         world.run_for(Duration::from_millis(20));
@@ -295,7 +290,7 @@ fn observe(case: &Case, seed: u64, pre_vote: &str, check_quorum: &str) -> anyhow
     ];
     let mut plan = plan_of(seed, case.nodes, &set)?;
     (plan.clients, plan.watchers) = (0, 0);
-    let mut world = World::<RaftFamily>::new(seed, plan, Recorder::default());
+    let mut world = RAFT.world(seed, plan, Recorder::default());
     world.run_for(Duration::from_secs(10));
     let leader = world.leader().ok_or_else(|| anyhow::anyhow!("a quiet cluster has no leader after 10 s"))?;
     let all: Vec<NodeId> = (1..=case.nodes).map(NodeId).collect();

@@ -37,12 +37,12 @@ pub struct Letter {
     /// The order.
     pub signed: Signed,
     /// The receiver's verdict.
-    pub fate: Fate,
+    pub fate: Reception,
 }
 
 /// How a receiver treats a letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Reception {
     /// The order is new to him.
     New,
     /// He has the order already.
@@ -146,15 +146,15 @@ impl Conspiracy {
 }
 
 /// How a loyal lieutenant treats an order with these signatures in a round.
-fn judge(rules: &Rules, to: General, known: &[bool; 2], round: usize, signed: &Signed) -> Fate {
+fn judge(rules: &Rules, to: General, known: &[bool; 2], round: usize, signed: &Signed) -> Reception {
     if !signed.is_proper() || signed.signatures() > rules.rounds() + 1 || signed.signers().contains(to) {
-        Fate::Improper
+        Reception::Improper
     } else if signed.signatures() < round {
-        Fate::Late
+        Reception::Late
     } else if known[signed.order() as usize] {
-        Fate::Known
+        Reception::Known
     } else {
-        Fate::New
+        Reception::New
     }
 }
 
@@ -195,11 +195,11 @@ pub(super) fn play(rules: &Rules, mut plot: Plot) -> (Outcome, Vec<Letter>) {
         for (from, to, signed) in sent {
             let fate = if traitors.contains(to) {
                 conspiracy.pool.push(signed.clone());
-                Fate::Betrayed
+                Reception::Betrayed
             } else {
                 judge(rules, to, &known[to.place()], round, &signed)
             };
-            if fate == Fate::New {
+            if fate == Reception::New {
                 known[to.place()][signed.order() as usize] = true;
                 if signed.signatures() <= rules.rounds() {
                     let pen =

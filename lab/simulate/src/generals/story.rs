@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::general::{General, Group, Order};
 use super::oral::Council;
 use super::rules::{Outcome, Rules};
-use super::signed::{Fate, Letter};
+use super::signed::{Letter, Reception};
 
 /// The number of messages in an account; if there are more, it lists the first false ones.
 const TOLD_MAX: usize = 40;
@@ -65,10 +65,10 @@ pub(super) fn signed(rules: &Rules, letters: &[Letter], outcome: &Outcome) -> St
     let mut said = Vec::new();
     for letter in letters {
         let aside = match letter.fate {
-            Fate::New | Fate::Betrayed => "",
-            Fate::Known => " (he has it already)",
-            Fate::Late => " (too late for so few signatures)",
-            Fate::Improper => " (no order of the commander's as it should be: ignored)",
+            Reception::New | Reception::Betrayed => "",
+            Reception::Known => " (he has it already)",
+            Reception::Late => " (too late for so few signatures)",
+            Reception::Improper => " (no order of the commander's as it should be: ignored)",
         };
         let (from, to) = (named(letter.from, outcome.traitors), named(letter.to, outcome.traitors));
         let words = format!("round {}: {from} to {to}: {}{aside}", letter.round, letter.signed);
@@ -78,7 +78,8 @@ pub(super) fn signed(rules: &Rules, letters: &[Letter], outcome: &Outcome) -> St
     tell(&mut story, &said);
     for (general, decision) in decisions(outcome) {
         let has = |order: Order| {
-            let new = |it: &&Letter| it.to == general && it.fate == Fate::New && it.signed.order() == order;
+            let new =
+                |it: &&Letter| it.to == general && it.fate == Reception::New && it.signed.order() == order;
             letters.iter().find(new).map(|it| it.signed.to_string())
         };
         let all: Vec<String> = Order::ALL.into_iter().filter_map(has).collect();

@@ -1,4 +1,4 @@
-//! The key-value store as the simulator's [`Subject`], and the simulator's types and functions for it.
+//! The key-value store as the simulator's [`Subject`].
 
 mod ask;
 pub mod history;
@@ -18,21 +18,14 @@ use synod_sim::family::{Consistency, Family};
 use synod_sim::mutants::Mutant;
 use synod_sim::oracle::Judged;
 use synod_sim::oracle::ledger::Broken;
-use synod_sim::report::Report;
 use synod_sim::subject::{Disk, Route, Start, Subject, Watchers};
-use synod_sim::swarm::{self, RunOptions, RunOptionsError};
-use synod_sim::sweep::{self, GoOn};
-use synod_sim::trace::Recorder;
-use synod_sim::world::{Observer, PlanOf};
+use synod_sim::world::PlanOf;
 
 pub use ask::{Answer, Ask, Pair, SCRAP_KEYS, Said, key_name, key_number};
 use leases::LeaseOracle;
 pub use machine::SimulatedStore;
 use watcher::StoreWatchers;
 use workload::Workload;
-
-/// A simulated cluster of the store.
-pub type World<F> = synod_sim::world::World<F, StoreSubject>;
 
 /// The result of a run.
 pub type Outcome = synod_sim::world::Outcome<StoreSubject>;
@@ -42,71 +35,6 @@ pub type Record = synod_sim::client::Record<Ask, Said>;
 
 /// The outcome of an operation.
 pub type Ended = synod_sim::client::Ended<Said>;
-
-/// Draws the plan of a seed.
-///
-/// # Errors
-/// If the options are invalid.
-pub fn draw<F: Family>(seed: u64, options: &RunOptions) -> Result<PlanOf<F>, RunOptionsError> {
-    swarm::draw::<F, StoreSubject>(seed, options)
-}
-
-/// Runs one seed.
-///
-/// # Errors
-/// If the options are invalid.
-pub fn run<F: Family>(
-    seed: u64,
-    options: &RunOptions,
-    recorder: Recorder,
-) -> Result<Outcome, RunOptionsError> {
-    sweep::run::<F, StoreSubject>(&(), seed, options, recorder)
-}
-
-/// Runs many seeds: see [`sweep::campaign`].
-///
-/// # Errors
-/// If the options are invalid.
-pub fn campaign<F: Family>(
-    seeds: impl Iterator<Item = u64>,
-    options: &RunOptions,
-    watch: impl FnMut(u64, &Outcome) -> GoOn,
-) -> Result<Report, RunOptionsError> {
-    sweep::campaign::<F, StoreSubject>(&(), seeds, options, watch)
-}
-
-/// A protocol whose simulation is compiled in this crate. A generic function would compile the whole member again in
-/// each crate that calls it.
-pub trait Compiled: Family {
-    /// Runs one seed with an observer that sees the simulation after every event.
-    ///
-    /// # Errors
-    /// If the options are invalid.
-    fn run_observed(
-        seed: u64,
-        options: &RunOptions,
-        recorder: Recorder,
-        observer: Observer<Self, StoreSubject>,
-    ) -> Result<Outcome, RunOptionsError>;
-}
-
-macro_rules! compile {
-    ($($module:ident: $protocol:ident,)*) => { $(
-        impl Compiled for synod_sim::families::Simulated<synod_protocols::$module::$protocol> {
-            #[inline(never)]
-            fn run_observed(
-                seed: u64,
-                options: &RunOptions,
-                recorder: Recorder,
-                observer: Observer<Self, StoreSubject>,
-            ) -> Result<Outcome, RunOptionsError> {
-                sweep::run_observed(&(), seed, options, recorder, Some(observer))
-            }
-        }
-    )* };
-}
-
-synod_protocols::each_protocol!(compile);
 
 /// The store with its workload, its watchers and its oracles.
 pub struct StoreSubject {

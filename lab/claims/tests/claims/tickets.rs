@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use synod_claims::tickets::{self, ResaleCause, Show, Sold, Way, Weather};
-use synod_sim::families::{PaxosFamily, RaftFamily};
+use synod_simulate::protocols::{PAXOS, RAFT};
 
 fn sell(way: Way, seed: u64) -> Sold {
     let show =
         Show { way, seed, seats: 40, sellers: 3, lasts: Duration::from_secs(4), weather: Weather::Rough };
     let sold = match way {
-        Way::AskTheOther => tickets::run::<PaxosFamily>(&show),
-        _ => tickets::run::<RaftFamily>(&show),
+        Way::AskTheOther => tickets::run(PAXOS, &show),
+        _ => tickets::run(RAFT, &show),
     };
     let sold = sold.expect("both protocols run on two and three replicas");
     assert_eq!(sold.violation, None, "{} with seed {seed}", way.name());

@@ -1,0 +1,150 @@
+//! The plan of a run: cluster, workload and faults. [`crate::swarm`] draws it from a seed.
+
+use std::time::Duration;
+
+use synod_core::{NodeId, Protocol};
+use synod_node::Detection;
+
+use crate::family::Family;
+use crate::faults::{FaultKind, FaultSet, Planned};
+use crate::network::Rates;
+
+/// The number of request mixes that a seed draws from.
+pub const WORKLOADS: usize = 5;
+
+/// The plan type of a protocol.
+pub type PlanOf<F> = Plan<<<F as Family>::Protocol as Protocol>::Options>;
+
+/// Everything that is decided before the first event.
+#[derive(Clone, Debug)]
+pub struct Plan<O> {
+    /// The initial number of replicas.
+    pub nodes: u64,
+    /// The protocol's options.
+    pub options: O,
+    /// The longest election timeout under these options.
+    pub election: Duration,
+    /// The longest time in which a healthy core replies.
+    pub answer: Duration,
+    /// The kinds of faults that this seed drew.
+    pub faults: FaultSet,
+    /// The network in the safety phase.
+    pub rates: Rates,
+    /// The network of the core in the liveness phase.
+    pub calm: Rates,
+    /// The shortest and longest time of a write with its sync.
+    pub disk: (Duration, Duration),
+    /// The clock drift, in parts per million.
+    pub drift_ppm: u32,
+    /// Deliveries between two snapshots.
+    pub snapshot_every: u64,
+    /// The number of commands that one flush may apply.
+    pub applies_max: usize,
+    /// The number of clients.
+    pub clients: usize,
+    /// The number of watchers.
+    pub watchers: usize,
+    /// The longest pause of a client between two operations.
+    pub think: Duration,
+    /// The clients' timeout.
+    pub patience: Duration,
+    /// The number of keys.
+    pub keys: u64,
+    /// Which of the subject's request mixes the clients use: below [`WORKLOADS`], and 0 is a typical one.
+    pub workload: usize,
+    /// Whether the first client keeps using the previous leader after an election, to find stale reads.
+    pub loyal: bool,
+    /// Whether two more clients use the new and the previous leader after every election (see
+    /// `world/callers.rs`).
+    pub passers: bool,
+    /// The share of faults that wait for a cue.
+    pub lurking: f64,
+    /// The number of operations that clients may start, limited by what the checker can handle.
+    pub operations_max: usize,
+    /// The end of the safety phase.
+    pub safety: Duration,
+    /// The replicas that may lose their disk permanently.
+    pub victims: Vec<NodeId>,
+    /// The Byzantine replicas.
+    pub liars: Vec<NodeId>,
+    /// The founders that start with an older release.
+    pub older: Vec<NodeId>,
+    /// How membership changes are made.
+    pub changes: Changes,
+    /// Whether members replace themselves, are promoted and are scaled without an operator.
+    pub is_automatic: bool,
+    /// Whether members hold requests until there is a leader, as the server does, or refuse them at once.
+    pub waits_for_leader: bool,
+    /// How members detect failures.
+    pub detection: Detection,
+    /// The members with a higher priority for leadership.
+    pub preferred: Vec<NodeId>,
+    /// The memory that a member's writes may hold while they wait for its disk.
+    pub unsynced_bytes_max: usize,
+    /// The faults.
+    pub planned: Vec<Planned>,
+    /// The mutant of log, replica, node or state machine ([`crate::mutants`]) that all replicas run with.
+    pub defect: Option<&'static str>,
+}
+
+impl<O> Plan<O> {
+    /// Whether the members may change in this run.
+    #[must_use]
+    pub fn changes_members(&self) -> bool {
+        self.faults.has(FaultKind::Members) || self.faults.has(FaultKind::Growth) || self.replaces_wiped()
+    }
+
+    /// Whether disks are wiped in this run, and their members replace themselves.
+    #[must_use]
+    pub fn replaces_wiped(&self) -> bool {
+        self.is_automatic && self.faults.has(FaultKind::Wipe) && !self.victims.is_empty()
+    }
+
+    /// The same plan with the protocol's options in another type.
+    pub fn map_options<T>(self, map: impl FnOnce(O) -> T) -> Plan<T> {
+        Plan {
+            nodes: self.nodes,
+            options: map(self.options),
+            election: self.election,
+            answer: self.answer,
+            faults: self.faults,
+            rates: self.rates,
+            calm: self.calm,
+            disk: self.disk,
+            drift_ppm: self.drift_ppm,
+            snapshot_every: self.snapshot_every,
+            applies_max: self.applies_max,
+            clients: self.clients,
+            watchers: self.watchers,
+            think: self.think,
+            patience: self.patience,
+            keys: self.keys,
+            workload: self.workload,
+            loyal: self.loyal,
+            passers: self.passers,
+            lurking: self.lurking,
+            operations_max: self.operations_max,
+            safety: self.safety,
+            victims: self.victims,
+            liars: self.liars,
+            older: self.older,
+            changes: self.changes,
+            is_automatic: self.is_automatic,
+            waits_for_leader: self.waits_for_leader,
+            detection: self.detection,
+            preferred: self.preferred,
+            unsynced_bytes_max: self.unsynced_bytes_max,
+            planned: self.planned,
+            defect: self.defect,
+        }
+    }
+}
+
+/// How the operators of a run change the members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Changes {
+    /// As clients of the server do: by requests at any member, which overlap.
+    Requested,
+    /// At the protocol itself, also several at once and without a check.
+    Direct,
+}

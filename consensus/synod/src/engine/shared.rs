@@ -1,0 +1,67 @@
+//! What the event loop publishes for the handles of an engine.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use parking_lot::{Mutex, RwLock};
+use synod_core::{Members, NodeId};
+use synod_net::{Address, PeerNumbers};
+use tokio::sync::watch;
+
+use super::clock::Clock;
+use super::inbox::Inbox;
+use super::{DiskNumbers, NodeStatus};
+
+/// The state shared by the event loop and the handles.
+pub(super) struct Shared<W> {
+    pub(super) clock: Clock,
+    pub(super) inbox: Arc<Inbox<W>>,
+    pub(super) status: Mutex<NodeStatus>,
+    pub(super) cluster: RwLock<Cluster>,
+    pub(super) coordinator: watch::Sender<Option<NodeId>>,
+    pub(super) signals: watch::Sender<Signals>,
+    pub(super) counters: Counters,
+    pub(super) disk: Arc<DiskNumbers>,
+}
+
+/// The members and peers.
+#[derive(Default)]
+pub(super) struct Cluster {
+    pub(super) in_force: Members,
+    pub(super) joining: Vec<NodeId>,
+    pub(super) addresses: BTreeMap<NodeId, Vec<Address>>,
+    pub(super) links: Vec<(NodeId, Arc<PeerNumbers>)>,
+}
+
+/// Conditions that a program may wait for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Signals {
+    /// Whether the state is no older than before the restart, so that clients may read it.
+    pub is_open: bool,
+    /// Whether the cluster knows this node's name and URLs.
+    pub is_published: bool,
+    /// See [`NodeStatus::is_isolated`].
+    pub is_isolated: bool,
+}
+
+/// Metrics of the node.
+#[derive(Debug, Default)]
+pub struct Counters {
+    /// One if it has started with damaged files.
+    pub repairs: AtomicU64,
+    /// The leaders that it has seen.
+    pub leader_changes: AtomicU64,
+    /// How often it has suspected its leader.
+    pub leader_suspicions: AtomicU64,
+    /// How often a peer that it suspected for its silence was alive.
+    pub false_suspicions: AtomicU64,
+    /// The silence after which it suspects its leader, in microseconds.
+    pub failure_timeout_micros: AtomicU64,
+    /// How often it has moved leadership to a better placed member.
+    pub handovers: AtomicU64,
+    /// The leases that it has revoked because they expired.
+    pub leases_expired: AtomicU64,
+    /// Iterations of the event loop that took too long.
+    pub slow_applies: AtomicU64,
+}

@@ -1,0 +1,3 @@
+//! The experiments, at small sizes.
+
+mod tickets;
