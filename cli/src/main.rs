@@ -3,6 +3,8 @@
 //! Without a subcommand it runs the demo. Started under the name `etcd` (a link to it), it takes etcd's
 //! command line as it is; under the names `etcdctl` and `etcdutl` it is those tools.
 
+#[cfg(feature = "lab")]
+mod bench;
 mod help;
 
 use std::ffi::OsString;
@@ -164,7 +166,7 @@ fn main() -> ExitCode {
         Command::Demo(options) => demo::run(&options),
         Command::Keygen(options) => keygen::run(&options),
         #[cfg(feature = "lab")]
-        Command::Bench(options) => synod_load::run(&cli.target, &options),
+        Command::Bench(options) => bench::run(&cli.target, &options),
         Command::Proxy(options) => proxy::run(&cli.target, &options),
         Command::Scale(options) => scale::run(&options),
         Command::Recover(options) => recover::run(&options),
