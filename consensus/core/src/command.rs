@@ -41,7 +41,7 @@ impl Command {
 /// The unit of agreement: a Paxos value, a Raft entry, a PBFT request, a block's body, a causal message.
 ///
 /// Allocated once by the proposer, then shared by log, record, message and delivery. An empty batch is a
-/// no-op: a fence, or the filling of a gap.
+/// no-op: a read barrier, or the filling of a gap.
 pub type Batch = Arc<[Command]>;
 
 /// An empty batch, that is, a no-op.

@@ -4,7 +4,7 @@ use crate::Protocol;
 
 /// A protocol with a name and a description. Everything here holds for all of its options.
 pub trait Described: Protocol {
-    /// The name used on command lines, in data folders and in the peers' handshake.
+    /// The name used on command lines, in data directories and in the peers' handshake.
     const NAME: &'static str;
 
     /// A one-line summary.

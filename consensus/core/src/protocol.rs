@@ -1,13 +1,18 @@
 //! A replication protocol as a state machine: inputs in, effects out.
+//!
+//! [`Protocol`] and [`Output`] are defined together because they name each other: a protocol writes to the output, whose
+//! lanes hold that protocol's messages and records.
 
 use std::fmt;
-use std::time::Duration;
 
 use crate::command::Batch;
+use crate::effects::{Answer, Delivery, Outbound, Refusal, SendCondition, Special, Stamped};
+use crate::input::Input;
 use crate::machine::SnapshotRef;
-use crate::members::{Change, Members};
-use crate::output::Output;
+use crate::members::Members;
 use crate::repair::{Condition, Repairable};
+use crate::stamp::Stamp;
+use crate::status::Status;
 use crate::types::{Index, Lsn, NodeId, ReadId, Time};
 use crate::wire::Wire;
 
@@ -102,7 +107,7 @@ pub trait Protocol: Sized {
     }
 
     /// Whether this replica relies on a lease when it leads. Its followers must then wait out the lease, whatever the
-    /// [hints](Hint) say.
+    /// [hints](crate::Hint) say.
     fn uses_leases(&self) -> bool {
         false
     }
@@ -114,6 +119,172 @@ pub trait Protocol: Sized {
 
     /// The protocol's state. Agreement never depends on it.
     fn status(&self) -> Status;
+}
+
+/// The effects of one or more steps, in order within each lane.
+///
+/// There is one lane for each kind, so that many inputs merge before anything is sent, and draining a lane keeps its
+/// allocation.
+pub struct Output<P: Protocol> {
+    /// Records to append to the log, in order; the last one is number [`Output::written`].
+    pub records: Vec<P::Record>,
+    /// Messages to send, each with the record that must be durable before.
+    pub messages: Vec<Outbound<P::Message>>,
+    /// Decided batches and configurations, in delivery order.
+    pub deliveries: Vec<Delivery>,
+    /// Results of this replica's reads and proposals, except for the replies of applied commands.
+    pub answers: Vec<Answer>,
+    /// Set when a peer lags behind the log that is kept in memory, and needs a fresh snapshot.
+    pub snapshot_wanted: bool,
+    /// Messages for the operator's log. No decision depends on them.
+    pub notes: Vec<String>,
+    written: Lsn,
+}
+
+impl<P: Protocol> Default for Output<P> {
+    fn default() -> Self {
+        Output {
+            records: Vec::new(),
+            messages: Vec::new(),
+            deliveries: Vec::new(),
+            answers: Vec::new(),
+            snapshot_wanted: false,
+            notes: Vec::new(),
+            written: Lsn::ZERO,
+        }
+    }
+}
+
+impl<P: Protocol> Output<P> {
+    /// The number of the last record in this incarnation.
+    #[must_use]
+    pub fn written(&self) -> Lsn {
+        self.written
+    }
+
+    /// Lets a protocol finish on a disk that takes no time: everything that it writes is durable at once. For experiments
+    /// and tests without a disk.
+    pub fn settle(&mut self, protocol: &mut P, now: Time) {
+        loop {
+            protocol.flush(now, self);
+            if self.records.is_empty() {
+                return;
+            }
+            self.records.clear();
+            protocol.step(now, Input::Durable(self.written), self);
+        }
+    }
+
+    /// Appends a record to the log and returns its number.
+    pub fn record(&mut self, record: P::Record) -> Lsn {
+        self.records.push(record);
+        self.written = self.written.next();
+        self.written
+    }
+
+    /// Sends a message once every record written so far is durable, so that its promise survives a crash.
+    pub fn send(&mut self, to: NodeId, message: P::Message) {
+        self.messages.push(Outbound { to, message, condition: SendCondition::Durable(self.written) });
+    }
+
+    /// Sends a message at once. The caller must explain in a comment why it promises nothing.
+    pub fn send_early(&mut self, to: NodeId, message: P::Message) {
+        self.messages.push(Outbound { to, message, condition: SendCondition::Early });
+    }
+
+    /// Sends a message that promises nothing and is not urgent; urgent messages go first.
+    pub fn send_low_priority(&mut self, to: NodeId, message: P::Message) {
+        self.messages.push(Outbound { to, message, condition: SendCondition::LowPriority });
+    }
+
+    /// Sends this replica's newest saved snapshot, then the message.
+    ///
+    /// While a transfer to `to` is in progress, further ones are dropped. A failed transfer comes back as
+    /// [`Input::TransferFailed`].
+    pub fn send_snapshot(&mut self, to: NodeId, message: P::Message) {
+        self.messages.push(Outbound { to, message, condition: SendCondition::Snapshot });
+    }
+
+    /// Delivers a decided batch.
+    pub fn deliver(&mut self, at: Index, batch: Batch) {
+        self.deliveries.push(Delivery::Batch { at, batch });
+    }
+
+    /// Delivers the configuration now in force.
+    pub fn members(&mut self, at: Index, members: Members) {
+        self.deliveries.push(Delivery::Members { at, members });
+    }
+
+    /// Replaces the machine's state with this snapshot's.
+    pub fn restore(&mut self, snapshot: SnapshotRef) {
+        self.deliveries.push(Delivery::Restore(snapshot));
+    }
+
+    /// Replaces the machine's state with this snapshot's, from another history: see [`Special::Replace`].
+    pub fn replace(&mut self, snapshot: SnapshotRef) {
+        self.deliveries.push(Delivery::Special(Special::Replace(snapshot)));
+    }
+
+    /// Undoes every delivery after `at`, which must not lie below what is [settled](Protocol::settled).
+    pub fn rewind(&mut self, at: Index) {
+        self.deliveries.push(Delivery::Special(Special::Rewind { at }));
+    }
+
+    /// Adds a message to the operator's log.
+    pub fn note(&mut self, text: String) {
+        self.notes.push(text);
+    }
+
+    /// Restarts the log above this snapshot; [`Output::restore`] follows once that is durable.
+    pub fn adopt(&mut self, snapshot: SnapshotRef) {
+        self.deliveries.push(Delivery::Special(Special::Adopt(snapshot)));
+    }
+
+    /// Delivers a batch or a configuration with its stamp.
+    pub fn deliver_stamped(&mut self, at: Index, stamp: Stamp, body: Stamped) {
+        self.deliveries.push(Delivery::Special(Special::Stamped { at, stamp, body }));
+    }
+
+    /// Merges the machine's state with another replica's and saves the result as a snapshot at `at`.
+    pub fn merge(&mut self, at: Index, snapshot: SnapshotRef) {
+        self.deliveries.push(Delivery::Special(Special::Merge { at, snapshot }));
+    }
+
+    /// Takes a snapshot after the delivery at `at`, which is the last so far.
+    pub fn freeze(&mut self, at: Index) {
+        self.deliveries.push(Delivery::Special(Special::Freeze { at }));
+    }
+
+    /// Answers a read: it may be served once everything up to `at` has been applied.
+    pub fn serve(&mut self, read: ReadId, at: Index) {
+        self.answers.push(Answer::Read { read, at });
+    }
+
+    /// Refuses a read.
+    pub fn refuse_read(&mut self, read: ReadId, reason: Refusal) {
+        self.answers.push(Answer::ReadRefused { read, reason });
+    }
+
+    /// Refuses a batch that was not decided and never will be.
+    pub fn refuse(&mut self, batch: Batch, reason: Refusal) {
+        self.answers.push(Answer::Refused { batch, reason });
+    }
+
+    /// Reports that this replica will not learn whether the batch was decided: a snapshot replaced the entries
+    /// that would have shown it.
+    pub fn report_unknown(&mut self, batch: Batch) {
+        self.answers.push(Answer::Unknown { batch });
+    }
+
+    /// Refuses a reconfiguration or a transfer of leadership.
+    pub fn decline(&mut self, reason: Refusal) {
+        self.answers.push(Answer::Declined { reason });
+    }
+
+    /// Asks for a fresh snapshot: a peer lags behind the log that is kept in memory.
+    pub fn want_snapshot(&mut self) {
+        self.snapshot_wanted = true;
+    }
 }
 
 /// The entries that peers need after a snapshot.
@@ -130,74 +301,9 @@ pub struct Retention {
 pub enum SnapshotPlaces {
     /// Where the replica's compaction policy asks for one.
     WhenDue,
-    /// Only where the protocol delivers [`Special::Freeze`](crate::Special::Freeze), so that all replicas take
+    /// Only where the protocol delivers [`Special::Freeze`], so that all replicas take
     /// snapshots at the same positions and can compare them.
     AsDelivered,
-}
-
-/// An input of a protocol.
-#[derive(Clone, Debug)]
-pub enum Input<M> {
-    /// A message from a peer; the transport has authenticated `from`.
-    Message {
-        /// The sender.
-        from: NodeId,
-        /// The message.
-        message: M,
-    },
-    /// A message that came with a whole, verified snapshot ([`Patience::Snapshot`](crate::Patience)). The
-    /// protocol restores the snapshot, or ignores it, and then it is deleted.
-    Installed {
-        /// The sender of the snapshot.
-        from: NodeId,
-        /// The message.
-        message: M,
-        /// The snapshot, saved on this replica's disk.
-        snapshot: SnapshotRef,
-    },
-    /// A batch from clients of this replica.
-    Propose(Batch),
-    /// A linearizable read. All reads waiting at this replica share one fence.
-    Read(ReadId),
-    /// Changes the configuration; all changes take effect together.
-    Reconfigure(Vec<Change>),
-    /// Transfers leadership to this member, if the protocol has a leader.
-    Transfer(NodeId),
-    /// Every record up to this one is durable.
-    Durable(Lsn),
-    /// A snapshot at this index is being written. Everything after it must be kept until the snapshot is saved.
-    Freezing(Index),
-    /// This replica's snapshot is saved: the entries that it covers can be discarded.
-    Snapshot(SnapshotRef),
-    /// The transfer of a snapshot to this peer failed.
-    TransferFailed(NodeId),
-    /// A hint of the failure detector.
-    Hint(Hint),
-    /// The deadline has passed.
-    Timeout,
-}
-
-/// A hint of the failure detector. Any hint may be false or missing, so safety must never depend on one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hint {
-    /// This peer's process runs, even if its protocol messages are delayed.
-    Alive(NodeId),
-    /// This peer's connection has closed, or it has been silent for too long.
-    Unreachable(NodeId),
-    /// The leader seems to be gone, and has announced that it uses no lease. Holds until it is [alive](Hint::Alive).
-    LeaderLost {
-        /// The leader.
-        leader: NodeId,
-        /// Its term, as in [`Status::term`].
-        term: u64,
-    },
-    /// A quorum has lost the leader of this term, and it is this replica's turn to start an election.
-    Campaign {
-        /// The term, as in [`Status::term`].
-        term: u64,
-    },
-    /// This replica did not run for this long, so the silence of its peers means nothing.
-    Paused(Duration),
 }
 
 /// The configuration of a replica.
@@ -236,61 +342,4 @@ impl<R> Default for Recovered<R> {
             condition: Condition::default(),
         }
     }
-}
-
-/// A replica's view of itself and its peers. Agreement never depends on it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Status {
-    /// Its present role.
-    pub role: Role,
-    /// The leader that it follows; its own ID if it leads.
-    pub leader: Option<NodeId>,
-    /// Its term, ballot or view.
-    pub term: u64,
-    /// The last position that it knows to be decided (Raft's commit index).
-    pub decided: Index,
-    /// The last position that it has a value for.
-    pub last: Index,
-    /// The configuration in use.
-    pub members: Members,
-    /// The leader's view of the other replicas.
-    pub peers: Vec<Peer>,
-}
-
-/// A leader's view of one other replica.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Peer {
-    /// Which one.
-    pub id: NodeId,
-    /// The last position known to be durable there (Raft's match index).
-    pub matched: Index,
-    /// The time since its last message, if there was one in this term.
-    pub silent: Option<Duration>,
-    /// Whether a snapshot is being sent to it.
-    pub snapshotting: bool,
-}
-
-/// The roles of all protocols, under the papers' names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
-    /// Raft and Multi-Paxos: orders commands.
-    Leader,
-    /// Raft and Multi-Paxos: follows a leader.
-    Follower,
-    /// Raft: asks for votes.
-    Candidate,
-    /// Raft: asks whether votes would be given.
-    PreCandidate,
-    /// Receives everything, has no vote.
-    Learner,
-    /// Basic Paxos: every replica is proposer, acceptor and learner.
-    Proposer,
-    /// PBFT and primary-backup.
-    Primary,
-    /// PBFT and primary-backup.
-    Backup,
-    /// Proof of work.
-    Miner,
-    /// Causal broadcast: all are equal.
-    Equal,
 }

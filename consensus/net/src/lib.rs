@@ -27,6 +27,6 @@ pub use throttle::Throttle;
 pub use tls_port::TlsPort;
 pub use tls_settings::{Certificate, PeerTls, PortTls};
 pub use transport::{
-    Answering, Channel, FRAME_BYTES_MAX, Identity, Inbound, MEMBERSHIP_PATH, PeerListener, PeerNumbers,
-    PeerSecurity, Prepared, Transport,
+    Channel, FRAME_BYTES_MAX, Identity, Inbound, MEMBERSHIP_PATH, PageFuture, PeerListener, PeerNumbers,
+    PeerSecurity, PreparedMessage, Transport,
 };

@@ -189,7 +189,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
             return decline(Decline::Busy);
         }
-        let term = if has_leader { self.seen.standing.term } else { 0 };
+        let term = if has_leader { self.seen.status.term } else { 0 };
         if first.begun.is_some_and(|(begun_in, _)| begun_in != term) {
             (first.stage, first.is_accepted) = (Stage::New, false);
         }

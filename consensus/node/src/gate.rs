@@ -13,18 +13,18 @@ use crate::waiters::Reader;
 use crate::{Application, Callers, Failure, Host, Node};
 
 /// The commands that wait for their barrier, by number.
-pub(crate) struct Gated<W> {
+pub(crate) struct GatedCommands<W> {
     commands: BTreeMap<u64, (Bytes, W)>,
     last_number: u64,
 }
 
-impl<W> Default for Gated<W> {
+impl<W> Default for GatedCommands<W> {
     fn default() -> Self {
-        Gated { commands: BTreeMap::new(), last_number: 0 }
+        GatedCommands { commands: BTreeMap::new(), last_number: 0 }
     }
 }
 
-impl<W> Gated<W> {
+impl<W> GatedCommands<W> {
     /// Fails all of them because the member stops.
     pub(crate) fn stop(self, callers: &mut impl Callers<Writer = W>) {
         for (payload, writer) in self.commands.into_values() {

@@ -65,7 +65,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     pub(crate) fn settle_handover(&mut self, now: Time) {
         let Some(Handover { to, mut others, waiter, deadline }) = self.handover.take() else { return };
         let failure = match self.outside.declined.take() {
-            _ if self.seen.standing.leader == Some(to) => {
+            _ if self.seen.status.leader == Some(to) => {
                 tracing::info!(%to, "leadership transfer finished");
                 // This member may know the outcome before the new leader does. A barrier shows that it works.
                 return self.readers.extend(waiter.map(Reader::Handover));

@@ -22,7 +22,7 @@ const RENEWALS_PER_COMMAND: usize = 4096;
 
 /// The node's part of leases.
 #[derive(Default)]
-pub(crate) struct Leasing {
+pub(crate) struct LeaseState {
     /// The earliest time for the next revocations.
     revoke_at: Time,
     /// Renewals for the next command: who asked, and for which lease.
@@ -109,14 +109,14 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             let ids: Vec<i64> = renewals.iter().map(|(_, lease)| *lease).collect();
             let Some(payload) = self.with_leases(|leases| leases.renewal_command(&ids)) else { return };
             let number = self.submit_own(now, payload, Some(Writer::Renewals)).number;
-            self.leasing.proposed.insert(number, (self.seen.standing.term, renewals.to_vec()));
+            self.leasing.proposed.insert(number, (self.seen.status.term, renewals.to_vec()));
         }
     }
 
     /// Only the leader that proposed the renewals may confirm them: another may be revoking the leases.
     pub(crate) fn on_renewals(&mut self, now: Time, number: u64, outcome: Result<(), Failure>) {
         let Some((term, renewals)) = self.leasing.proposed.remove(&number) else { return };
-        let is_confirmed = outcome.is_ok() && self.leads() && self.seen.standing.term == term;
+        let is_confirmed = outcome.is_ok() && self.leads() && self.seen.status.term == term;
         for (origin, lease) in renewals {
             let reply = match self.lease_time(now, lease) {
                 _ if !is_confirmed => MemberReply::NotLeader,

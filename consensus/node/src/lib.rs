@@ -15,7 +15,7 @@
 //! | `node`, `outside` | inputs, the order of a flush, and the replica's effects |
 //! | `host`, `settings` | what a node needs |
 //! | `waiters`, `requests` | waiting clients, and their retries |
-//! | `standing` | the leader, the coordinator, a stalled disk |
+//! | `status` | the leader, the coordinator, a stalled disk |
 //! | `liveness`, `detector`, `beat`, `placement` | failure detection, early elections, isolation, moving the leader |
 //! | `roster`, `peers`, `gate` | addresses, admission, feature levels, removed members |
 //! | `changes`, `checks` | membership changes |
@@ -49,7 +49,7 @@ mod roster;
 mod scaling;
 mod sessions;
 mod settings;
-mod standing;
+mod status;
 mod succession;
 mod vacancy;
 mod waiters;
@@ -64,6 +64,6 @@ pub use node::Node;
 pub use roster::{Greeting, KnownPeers, LinkEvent, Rejection};
 pub use sessions::Place;
 pub use settings::{Detection, Settings};
-pub use standing::Standing;
+pub use status::NodeStatus;
 pub use succession::manages_members;
 pub use vacancy::Vacancy;

@@ -26,7 +26,7 @@ const OUTAGE_MEMORY: u32 = 600;
 /// What this member knows of one peer.
 pub(crate) struct PeerHealth {
     detector: Detector,
-    expects: Expects,
+    expects: ExpectedSignal,
     /// The time of its last message of any kind.
     heard: Time,
     is_closed: bool,
@@ -43,7 +43,7 @@ pub(crate) struct PeerHealth {
 
 /// What a peer's silence is measured by.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Expects {
+enum ExpectedSignal {
     /// It has not connected yet, and may still be starting.
     Connection,
     Beats,
@@ -55,7 +55,7 @@ impl PeerHealth {
     fn new(now: Time) -> PeerHealth {
         PeerHealth {
             detector: Detector::default(),
-            expects: Expects::Connection,
+            expects: ExpectedSignal::Connection,
             heard: now,
             is_closed: false,
             is_silent: false,
@@ -79,9 +79,9 @@ impl PeerHealth {
     fn silent_at(&self, settings: &Settings) -> Option<Time> {
         let timeout = match self.expects {
             _ if self.is_unreachable() => return None,
-            Expects::Connection => settings.request_timeout,
-            Expects::Beats => self.detector.timeout(settings),
-            Expects::Nothing => return None,
+            ExpectedSignal::Connection => settings.request_timeout,
+            ExpectedSignal::Beats => self.detector.timeout(settings),
+            ExpectedSignal::Nothing => return None,
         };
         Some(self.heard + timeout)
     }
@@ -175,7 +175,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     pub(crate) fn on_beat(&mut self, now: Time, from: NodeId, beat: Beat) {
         let is_my_leader = self.liveness.leader.is_some_and(|(leader, _)| leader == from);
         let Some(peer) = self.liveness.peers.get_mut(&from) else { return };
-        peer.expects = Expects::Beats;
+        peer.expects = ExpectedSignal::Beats;
         peer.detector.on_beat(now, &self.settings);
         let leads = beat.leader == Some(from);
         if leads {
@@ -202,7 +202,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         peer.is_closed = !matches!(event, LinkEvent::Up(_));
         if let LinkEvent::Up(level) = event {
             (peer.heard, peer.is_silent) = (now, false);
-            peer.expects = if level >= Level::BEATS { Expects::Beats } else { Expects::Nothing };
+            peer.expects =
+                if level >= Level::BEATS { ExpectedSignal::Beats } else { ExpectedSignal::Nothing };
         }
     }
 
@@ -252,7 +253,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     fn judge_leader(&mut self, now: Time) {
-        let (leader, term) = (self.seen.standing.leader, self.seen.standing.term);
+        let (leader, term) = (self.seen.status.leader, self.seen.status.term);
         let known =
             leader.map(|leader| (leader, term)).or(self.liveness.leader.filter(|(_, led)| *led == term));
         let before = std::mem::replace(&mut self.liveness.leader, known);
@@ -308,8 +309,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Returns when this member will be isolated, if nothing changes.
     fn judge_isolation(&mut self, now: Time) -> Option<Time> {
         let me = self.id();
-        let leader =
-            self.seen.standing.leader.filter(|leader| *leader != me && !self.liveness.suspects_leader);
+        let leader = self.seen.status.leader.filter(|leader| *leader != me && !self.liveness.suspects_leader);
         // A peer that follows an unreachable leader will not help to elect another.
         let can_help = |id| {
             let its_leader = self.beat_of(now, id).and_then(|beat| beat.leader);
@@ -336,8 +336,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     fn send_beats(&mut self, now: Time) {
         let Liveness { peers, suspects_leader, is_isolated, sync_time, .. } = &self.liveness;
         let beat = Beat {
-            term: self.seen.standing.term,
-            leader: self.seen.standing.leader.filter(|_| !(*suspects_leader || *is_isolated && self.leads())),
+            term: self.seen.status.term,
+            leader: self.seen.status.leader.filter(|_| !(*suspects_leader || *is_isolated && self.leads())),
             uses_leases: self.replica.protocol().uses_leases(),
             last: self.seen.last,
             priority: self.settings.leader_priority,

@@ -7,17 +7,17 @@ use synod_core::{Change, Command, CommandId, Config, Described, Managed as _, No
 use synod_replica::{Halt, Opening, Replica, World};
 
 use crate::changes::Changes;
-use crate::gate::Gated;
+use crate::gate::GatedCommands;
 use crate::handover::Handover;
-use crate::leases::Leasing;
+use crate::leases::LeaseState;
 use crate::liveness::Liveness;
 use crate::mutants::Mutant;
 use crate::outside::Outside;
 use crate::placement::Placement;
 use crate::publishing::Publishing;
 use crate::roster::Roster;
-use crate::sessions::Reaching;
-use crate::standing::Observations;
+use crate::sessions::SessionRead;
+use crate::status::StatusTracker;
 use crate::succession::Succession;
 use crate::waiters::{Done, Reader, Waiters, Writer};
 use crate::{Application, DiskEvent, Envelope, Failure, Host, KnownPeers, Report, Settings, Stop};
@@ -28,18 +28,18 @@ pub struct Node<P: Described, M: Application, H: Host<P, M>> {
     pub(crate) outside: Outside<H>,
     pub(crate) settings: Settings,
     pub(crate) roster: Roster,
-    pub(crate) seen: Observations,
+    pub(crate) seen: StatusTracker,
     pub(crate) liveness: Liveness,
     pub(crate) placement: Placement,
-    pub(crate) leasing: Leasing,
+    pub(crate) leasing: LeaseState,
     pub(crate) changes: Changes,
     pub(crate) succession: Succession,
     pub(crate) handover: Option<Handover<H::Waiter>>,
     pub(crate) publishing: Publishing,
-    pub(crate) reaching: Vec<Reaching<H::Waiter>>,
+    pub(crate) reaching: Vec<SessionRead<H::Waiter>>,
     /// Reads that share the next barrier.
     pub(crate) readers: Vec<Reader<H::Waiter>>,
-    pub(crate) gated: Gated<H::Writer>,
+    pub(crate) gated: GatedCommands<H::Writer>,
     pub(crate) last_number: u64,
     /// The earliest times for the next retry and the next tombstone.
     pub(crate) retry_at: Time,
@@ -79,17 +79,17 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             replica,
             outside: Outside::new(host, waiters),
             roster: Roster::new(config.id, config.members, peers, &settings, P::CHANGES_MEMBERS),
-            seen: Observations::default(),
+            seen: StatusTracker::default(),
             liveness: Liveness::default(),
             placement: Placement::default(),
-            leasing: Leasing::default(),
+            leasing: LeaseState::default(),
             changes: Changes::default(),
             succession: Succession::default(),
             handover: None,
             publishing: Publishing::new(&settings),
             reaching: Vec::new(),
             readers: Vec::new(),
-            gated: Gated::default(),
+            gated: GatedCommands::default(),
             last_number: settings.first_number,
             retry_at: Time::ZERO,
 
@@ -246,7 +246,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Whether [`DiskEvent::Durable`] is urgent; otherwise it may wait until the next input.
     pub fn awaits_disk(&self) -> bool {
-        self.replica.awaits_disk() || self.seen.standing.is_disk_stalled
+        self.replica.awaits_disk() || self.seen.status.is_disk_stalled
     }
 
     /// Whether clients may be served: the state is no older than before the restart.
@@ -316,7 +316,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.outside.host.report(Report::Proposed(&command));
         // A command that is held back can be retried anywhere; one that was sent to a lost leader cannot.
         if self.liveness.is_isolated
-            || self.liveness.suspects_leader && self.seen.standing.coordinator.is_none()
+            || self.liveness.suspects_leader && self.seen.status.coordinator.is_none()
         {
             World::<P, M>::refuse(&mut self.outside, id, Refusal::NoLeader);
         } else if let Err(reason) = self.replica.submit(command) {

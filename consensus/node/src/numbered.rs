@@ -7,15 +7,15 @@ use std::collections::VecDeque;
 /// Values by number. It takes room for every number from the lowest present one to the highest.
 ///
 /// Invariant: the first slot, if there is one, has a value.
-pub(crate) struct Numbered<T> {
+pub(crate) struct NumberedSlots<T> {
     /// The number of the first slot.
     first: u64,
     slots: VecDeque<Option<T>>,
 }
 
-impl<T> Numbered<T> {
+impl<T> NumberedSlots<T> {
     pub(crate) fn new() -> Self {
-        Numbered { first: 0, slots: VecDeque::new() }
+        NumberedSlots { first: 0, slots: VecDeque::new() }
     }
 
     /// Adds a value whose number is above all earlier ones.
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn agrees_with_a_tree() {
         let (mut rng, mut next) = (Rng::new(1), 1 << 60);
-        let (mut map, mut tree) = (Numbered::new(), BTreeMap::new());
+        let (mut map, mut tree) = (NumberedSlots::new(), BTreeMap::new());
         for value in 0..5_000 {
             let lowest = tree.keys().next().copied().unwrap_or(next);
             assert!(map.slots.len() as u64 <= next + 1 - lowest);

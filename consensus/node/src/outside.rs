@@ -3,7 +3,7 @@
 use synod_core::{CommandId, Index, Machine, Members, Protocol, ReadId, Refusal};
 use synod_replica::{Io, World};
 
-use crate::waiters::{Waiters, Who};
+use crate::waiters::{WaitId, Waiters};
 use crate::{Callers, Failure, Host, Report};
 
 /// The environment of a node's replica.
@@ -52,7 +52,7 @@ impl<P: Protocol, M: Machine, H: Host<P, M>> World<P, M> for Outside<H> {
         // or for its disk, which takes a moment.
         let is_temporary = lacks_leader(&reason) || reason == Refusal::Busy;
         self.is_retry_due |= reason == Refusal::LeaderChanged;
-        if !(is_temporary && self.waiters.park(Who::Command(id.number))) {
+        if !(is_temporary && self.waiters.park(WaitId::Command(id.number))) {
             self.waiters.end_command(id.number, Err(reason.into()), &mut self.host);
         }
     }
@@ -66,7 +66,7 @@ impl<P: Protocol, M: Machine, H: Host<P, M>> World<P, M> for Outside<H> {
     }
 
     fn unreadable(&mut self, read: ReadId, reason: Refusal) {
-        if !(lacks_leader(&reason) && self.waiters.park(Who::Barrier(read.0))) {
+        if !(lacks_leader(&reason) && self.waiters.park(WaitId::Barrier(read.0))) {
             self.waiters.end_barrier(read, &Err(reason.into()), &mut self.host);
         }
     }

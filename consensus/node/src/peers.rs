@@ -33,7 +33,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Whether the configuration is stable, and the store has everything that was decided with it.
     pub(crate) fn is_settled(&self) -> bool {
-        !self.roster.is_changing() && self.seen.standing.applied == self.seen.standing.decided
+        !self.roster.is_changing() && self.seen.status.applied == self.seen.status.decided
     }
 
     pub(crate) fn observe_members(&mut self, now: Time, latest: Members) {
@@ -58,7 +58,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     fn context(&self) -> Context {
         let has_published = self.settings.attributes.is_some() && self.publishing == Publishing::Done;
         let has_caught_up = has_published || self.leads() || self.replica.opening() == Opening::UpToDate;
-        Context { has_caught_up, leader: self.seen.standing.coordinator }
+        Context { has_caught_up, leader: self.seen.status.coordinator }
     }
 
     fn update_peers(&mut self, now: Time) {
@@ -72,8 +72,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// committed proves that it no longer needs them.
     fn bury(&mut self, now: Time) {
         let me = self.id();
-        let is_coordinator =
-            self.seen.standing.coordinator == Some(me) && self.roster.in_force().contains(me);
+        let is_coordinator = self.seen.status.coordinator == Some(me) && self.roster.in_force().contains(me);
         if !is_coordinator || now < self.bury_at || !self.is_settled() {
             return;
         }

@@ -34,7 +34,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             self.placement = Placement::default();
             return;
         }
-        let decided = std::mem::replace(&mut self.placement.decided, self.seen.standing.decided);
+        let decided = std::mem::replace(&mut self.placement.decided, self.seen.status.decided);
         let Some((best, reason)) = self.better_leader(now) else { return self.placement.candidate = None };
         let since = self.placement.candidate.filter(|(id, _)| *id == best).map_or(now, |(_, since)| since);
         self.placement.candidate = Some((best, since));

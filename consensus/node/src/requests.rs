@@ -6,7 +6,7 @@ use synod_core::Level;
 use synod_core::{Command, CommandId, Coordinator, Described, NodeId, ReadId, Time};
 
 use crate::changes::Origin;
-use crate::waiters::{Reader, Who};
+use crate::waiters::{Reader, WaitId};
 use crate::{
     Application, Decline, Envelope, Host, MemberChange, MemberReply, MemberRequest, Node, manages_members,
 };
@@ -51,10 +51,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let request = waiting.request.clone();
         let handler = match request {
             MemberRequest::Change(_) => self.change_handler(),
-            _ => self.seen.standing.coordinator,
+            _ => self.seen.status.coordinator,
         };
         let Some(handler) = handler else {
-            self.outside.waiters.park(Who::Request(number));
+            self.outside.waiters.park(WaitId::Request(number));
             return;
         };
         if let MemberRequest::Change(change) =
@@ -72,7 +72,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// The member that checks and orders membership changes: the coordinator, unless its release is too old for that.
     pub(crate) fn change_handler(&self) -> Option<NodeId> {
-        let coordinator = self.seen.standing.coordinator?;
+        let coordinator = self.seen.status.coordinator?;
         let is_older = coordinator != self.id() && self.roster.level_of(coordinator)? < Level::USERS;
         Some(if is_older { self.id() } else { coordinator })
     }
@@ -135,7 +135,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             (MemberRequest::Reconfigure(..), _) => {
                 waiters.end_request(number, Ok(reply), &mut self.outside.host)
             }
-            (_, MemberReply::NotLeader) => drop(waiters.park(Who::Request(number))),
+            (_, MemberReply::NotLeader) => drop(waiters.park(WaitId::Request(number))),
             _ => waiters.end_request(number, Ok(reply), &mut self.outside.host),
         }
     }
@@ -154,22 +154,22 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             return;
         }
         self.retry_at = now + self.settings.retry_interval();
-        if self.seen.standing.coordinator.is_none() {
+        if self.seen.status.coordinator.is_none() {
             self.retry_at = now + self.settings.election_timeout;
             return waiters.prune_parked();
         }
         for who in waiters.unpark() {
             match who {
-                Who::Command(number) => {
+                WaitId::Command(number) => {
                     if let Some(payload) = self.outside.waiters.payload(number, &mut self.outside.host) {
                         self.submit(Command { id: CommandId { origin: self.id(), number }, payload });
                     }
                 }
-                Who::Barrier(number) if self.outside.waiters.awaits(number) => {
+                WaitId::Barrier(number) if self.outside.waiters.awaits(number) => {
                     self.replica.read(ReadId(number))
                 }
-                Who::Barrier(_) => {}
-                Who::Request(number) => self.route(now, number),
+                WaitId::Barrier(_) => {}
+                WaitId::Request(number) => self.route(now, number),
             }
         }
         self.is_flush_due = true;

@@ -17,7 +17,7 @@ pub enum Place {
 }
 
 /// A waiting read.
-pub(crate) struct Reaching<W> {
+pub(crate) struct SessionRead<W> {
     places: Vec<Place>,
     deadline: Time,
     pub(crate) waiter: W,
@@ -29,7 +29,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if self.reaching.len() >= REACHING_MAX {
             return self.outside.host.released(waiter, Err(Failure::Busy));
         }
-        self.reaching.push(Reaching { places, deadline: now + self.settings.request_timeout, waiter });
+        self.reaching.push(SessionRead { places, deadline: now + self.settings.request_timeout, waiter });
     }
 
     /// Answers the reads whose position is reached.

@@ -41,10 +41,10 @@ enum Step {
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Whether this leader's state shows the result of all earlier steps, also of its predecessors'.
     pub(crate) fn may_step(&mut self) -> bool {
-        let standing = self.seen.standing;
-        self.succession.inherited.take_if(|(term, _)| *term != standing.term);
-        let (_, inherited) = *self.succession.inherited.get_or_insert((standing.term, self.seen.last));
-        standing.applied >= inherited
+        let status = self.seen.status;
+        self.succession.inherited.take_if(|(term, _)| *term != status.term);
+        let (_, inherited) = *self.succession.inherited.get_or_insert((status.term, self.seen.last));
+        status.applied >= inherited
             && !self.roster.is_changing()
             && self.changes.is_empty()
             && self.handover.is_none()

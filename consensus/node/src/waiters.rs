@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_core::{ReadId, Time};
 
-use crate::numbered::Numbered;
+use crate::numbered::NumberedSlots;
 use crate::{Callers, Cause, Failure, MemberReply, MemberRequest, Settings};
 
 /// Who waits for a command.
@@ -62,7 +62,7 @@ pub(crate) enum Done {
 
 /// A wait, by its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Who {
+pub(crate) enum WaitId {
     Command(u64),
     Barrier(u64),
     Request(u64),
@@ -78,15 +78,15 @@ struct Command<W> {
 pub(crate) struct Waiters<C: Callers> {
     timeout: Duration,
     waits_for_leader: bool,
-    commands: Numbered<Command<C::Writer>>,
+    commands: NumberedSlots<Command<C::Writer>>,
     barriers: BTreeMap<u64, Vec<Reader<C::Waiter>>>,
     requests: BTreeMap<u64, Request<C::Requester>>,
     /// Requests sent to another member, by time; may include answered ones.
     sent: VecDeque<(Time, u64)>,
     /// Ordered by deadline; may include answered ones.
-    deadlines: VecDeque<(Time, Who)>,
+    deadlines: VecDeque<(Time, WaitId)>,
     /// What to retry once there is a coordinator.
-    parked: Vec<Who>,
+    parked: Vec<WaitId>,
     done: Vec<Done>,
     last_barrier: u64,
     last_request: u64,
@@ -98,7 +98,7 @@ impl<C: Callers> Waiters<C> {
         Waiters {
             timeout: settings.request_timeout,
             waits_for_leader: settings.waits_for_leader,
-            commands: Numbered::new(),
+            commands: NumberedSlots::new(),
             barriers: BTreeMap::new(),
             requests: BTreeMap::new(),
             sent: VecDeque::new(),
@@ -112,14 +112,14 @@ impl<C: Callers> Waiters<C> {
 
     /// Adds a wait for the command with this number; numbers ascend.
     pub(crate) fn add_command(&mut self, now: Time, number: u64, payload: Bytes, writer: Writer<C::Writer>) {
-        self.deadlines.push_back((now + self.timeout, Who::Command(number)));
+        self.deadlines.push_back((now + self.timeout, WaitId::Command(number)));
         self.commands.push(number, Command { writer, payload });
     }
 
     /// Adds readers that share one barrier.
     pub(crate) fn add_barrier(&mut self, now: Time, readers: Vec<Reader<C::Waiter>>) -> ReadId {
         self.last_barrier += 1;
-        self.deadlines.push_back((now + self.timeout, Who::Barrier(self.last_barrier)));
+        self.deadlines.push_back((now + self.timeout, WaitId::Barrier(self.last_barrier)));
         self.barriers.insert(self.last_barrier, readers);
         ReadId(self.last_barrier)
     }
@@ -132,7 +132,7 @@ impl<C: Callers> Waiters<C> {
         requester: Option<C::Requester>,
     ) -> u64 {
         self.last_request += 1;
-        self.deadlines.push_back((now + self.timeout, Who::Request(self.last_request)));
+        self.deadlines.push_back((now + self.timeout, WaitId::Request(self.last_request)));
         self.requests
             .insert(self.last_request, Request { request, requester, sent_at: None, is_parked: false });
         self.last_request
@@ -194,16 +194,16 @@ impl<C: Callers> Waiters<C> {
     }
 
     /// Schedules a retry for when there is a coordinator; false if this wait must fail instead.
-    pub(crate) fn park(&mut self, who: Who) -> bool {
+    pub(crate) fn park(&mut self, who: WaitId) -> bool {
         let waits = match who {
             // The node's own commands rest on checks that have to be repeated.
-            Who::Command(number) => {
+            WaitId::Command(number) => {
                 let is_clients =
                     self.commands.get(number).is_some_and(|it| matches!(it.writer, Writer::Client(_)));
                 self.waits_for_leader && is_clients
             }
-            Who::Barrier(_) => self.waits_for_leader,
-            Who::Request(number) => {
+            WaitId::Barrier(_) => self.waits_for_leader,
+            WaitId::Request(number) => {
                 let Some(request) = self.request(number) else { return false };
                 request.sent_at = None;
                 // Each attempt may get several responses, which must not multiply the retries.
@@ -222,10 +222,10 @@ impl<C: Callers> Waiters<C> {
     }
 
     /// Takes everything that waits for a retry.
-    pub(crate) fn unpark(&mut self) -> Vec<Who> {
+    pub(crate) fn unpark(&mut self) -> Vec<WaitId> {
         let parked = std::mem::take(&mut self.parked);
         for who in &parked {
-            if let Who::Request(number) = who
+            if let WaitId::Request(number) = who
                 && let Some(request) = self.request(*number)
             {
                 request.is_parked = false;
@@ -265,7 +265,7 @@ impl<C: Callers> Waiters<C> {
             }
             self.sent.pop_front();
             if is_open {
-                self.park(Who::Request(number));
+                self.park(WaitId::Request(number));
             }
         }
     }
@@ -296,9 +296,9 @@ impl<C: Callers> Waiters<C> {
     pub(crate) fn expire(&mut self, now: Time, callers: &mut C, cause: impl Fn(Time) -> Cause) {
         while let Some((deadline, who)) = self.deadlines.front().copied() {
             let is_open = match who {
-                Who::Command(number) => self.commands.get(number).is_some(),
-                Who::Barrier(number) => self.barriers.contains_key(&number),
-                Who::Request(number) => self.requests.contains_key(&number),
+                WaitId::Command(number) => self.commands.get(number).is_some(),
+                WaitId::Barrier(number) => self.barriers.contains_key(&number),
+                WaitId::Request(number) => self.requests.contains_key(&number),
             };
             if is_open && deadline > now {
                 return;
@@ -318,16 +318,16 @@ impl<C: Callers> Waiters<C> {
     /// Forgets retries of waits that have timed out, which would pile up without a coordinator.
     pub(crate) fn prune_parked(&mut self) {
         self.parked.retain(|who| match who {
-            Who::Command(number) => self.commands.get(*number).is_some(),
-            Who::Barrier(number) => self.barriers.contains_key(number),
-            Who::Request(number) => self.requests.contains_key(number),
+            WaitId::Command(number) => self.commands.get(*number).is_some(),
+            WaitId::Barrier(number) => self.barriers.contains_key(number),
+            WaitId::Request(number) => self.requests.contains_key(number),
         });
     }
 
     /// Fails all waits because the member is isolated. Only commands that wait for a retry are certainly not applied.
     pub(crate) fn fail_isolated(&mut self, callers: &mut C) {
         for who in self.unpark() {
-            if let Who::Command(_) = who {
+            if let WaitId::Command(_) = who {
                 self.fail(who, Failure::Isolated, callers);
             }
         }
@@ -338,9 +338,9 @@ impl<C: Callers> Waiters<C> {
                 )
             };
             let failure = match who {
-                Who::Barrier(_) => Failure::NoLeader,
-                Who::Request(number) if !is_change(number) => Failure::NoLeader,
-                Who::Command(_) | Who::Request(_) => Failure::TimedOut(Cause::ConnectionLost),
+                WaitId::Barrier(_) => Failure::NoLeader,
+                WaitId::Request(number) if !is_change(number) => Failure::NoLeader,
+                WaitId::Command(_) | WaitId::Request(_) => Failure::TimedOut(Cause::ConnectionLost),
             };
             self.fail(who, failure, callers);
         }
@@ -353,11 +353,11 @@ impl<C: Callers> Waiters<C> {
         }
     }
 
-    fn fail(&mut self, who: Who, failure: Failure, callers: &mut C) {
+    fn fail(&mut self, who: WaitId, failure: Failure, callers: &mut C) {
         match who {
-            Who::Command(number) => self.end_command(number, Err(failure), callers),
-            Who::Barrier(number) => self.end_barrier(ReadId(number), &Err(failure), callers),
-            Who::Request(number) => self.end_request(number, Err(failure), callers),
+            WaitId::Command(number) => self.end_command(number, Err(failure), callers),
+            WaitId::Barrier(number) => self.end_barrier(ReadId(number), &Err(failure), callers),
+            WaitId::Request(number) => self.end_request(number, Err(failure), callers),
         }
     }
 }
@@ -408,12 +408,12 @@ mod tests {
         }
         waiters.end_request(1, Ok(MemberReply::NoLease), &mut answers);
         waiters.park_sent(at(1));
-        assert_eq!((waiters.unpark(), waiters.first_sent()), (vec![Who::Request(2)], Some(at(2))));
+        assert_eq!((waiters.unpark(), waiters.first_sent()), (vec![WaitId::Request(2)], Some(at(2))));
         waiters.note_sent(at(3), 3);
         waiters.park_sent(at(9));
         // A late refusal adds no second retry.
-        waiters.park(Who::Request(3));
-        assert_eq!(waiters.unpark(), [Who::Request(3)]);
+        waiters.park(WaitId::Request(3));
+        assert_eq!(waiters.unpark(), [WaitId::Request(3)]);
     }
 
     /// Clients time out in order, and answered ones do not.

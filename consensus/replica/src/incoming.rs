@@ -13,12 +13,12 @@ const SILENT_PATIENCES: u32 = 3;
 /// The incoming transfer; there is at most one.
 #[derive(Debug)]
 pub(crate) struct Incoming<M> {
-    current: Option<Arriving<M>>,
+    current: Option<PartialSnapshot<M>>,
     patience: Duration,
 }
 
 #[derive(Debug)]
-struct Arriving<M> {
+struct PartialSnapshot<M> {
     from: NodeId,
     transfer: TransferId,
     at: Index,
@@ -62,9 +62,10 @@ impl<M> Incoming<M> {
         let fits =
             fits.filter(|after| *after <= chunk.total && (*after == chunk.total) == chunk.end.is_some());
         let Some(after) = fits else { return ChunkAction::Ignored };
-        let is_current = |current: &Arriving<M>| current.from == from && current.transfer == chunk.transfer;
+        let is_current =
+            |current: &PartialSnapshot<M>| current.from == from && current.transfer == chunk.transfer;
         let silence_max = self.patience * SILENT_PATIENCES;
-        let stale = |current: &Arriving<M>| {
+        let stale = |current: &PartialSnapshot<M>| {
             current.from == from || current.heard_at + silence_max < now || is_leader()
         };
         match &mut self.current {
@@ -72,8 +73,15 @@ impl<M> Incoming<M> {
             Some(current) if !stale(current) => return ChunkAction::Ignored,
             _ => {
                 let (transfer, at, total) = (chunk.transfer, chunk.at, chunk.total);
-                self.current =
-                    Some(Arriving { from, transfer, at, total, given: 0, heard_at: now, message: None });
+                self.current = Some(PartialSnapshot {
+                    from,
+                    transfer,
+                    at,
+                    total,
+                    given: 0,
+                    heard_at: now,
+                    message: None,
+                });
             }
         }
         let Some(current) = &mut self.current else { return ChunkAction::Ignored };

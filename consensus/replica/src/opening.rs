@@ -2,8 +2,8 @@
 //!
 //! A replica must never answer from a state older than one that it had served before it stopped. Its disk
 //! restores nearly all of that state, but the other members alone may know that the last entries were decided.
-//! So the replica asks for one fence, as a linearizable read does, and serves clients once everything up to the
-//! fence is applied. If no fence can be had, it serves what its disk knows to be decided.
+//! So the replica asks for one read barrier, as a linearizable read does, and serves clients once everything up to the
+//! read barrier is applied. If no read barrier can be had, it serves what its disk knows to be decided.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use synod_core::{ReadId, Refusal, Time};
 
 use crate::mutants::Mutant;
 
-/// The ID of that fence; clients' reads begin with 1.
-pub(crate) const FENCE: ReadId = ReadId(0);
+/// The ID of that read barrier; clients' reads begin with 1.
+pub(crate) const BARRIER: ReadId = ReadId(0);
 
-/// The delay before another fence is requested, after a change of leader.
+/// The delay before another read barrier is requested, after a change of leader.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(10);
 
 /// Whether a replica may serve clients.
@@ -24,7 +24,7 @@ pub enum Opening {
     Closed,
     /// Yes: it has applied everything that was decided before it started.
     UpToDate,
-    /// Yes: no member could give a fence, and it has applied everything that its disk knows to be decided.
+    /// Yes: no member could give a read barrier, and it has applied everything that its disk knows to be decided.
     Alone,
 }
 
@@ -32,9 +32,9 @@ pub enum Opening {
 #[derive(Debug)]
 pub(crate) struct Opener {
     state: Opening,
-    /// When to request the next fence.
+    /// When to request the next read barrier.
     ask_at: Option<Time>,
-    /// No fence can be had: the replica opens once it has applied what its disk knows to be decided.
+    /// No read barrier can be had: the replica opens once it has applied what its disk knows to be decided.
     is_alone: bool,
 }
 
@@ -52,7 +52,7 @@ impl Opener {
         if Mutant::OpensAtOnce.is_on() { Opening::UpToDate } else { self.state }
     }
 
-    /// Whether to request the fence now; true once for each time that it is due.
+    /// Whether to request the read barrier now; true once for each time that it is due.
     pub(crate) fn asks(&mut self, now: Time) -> bool {
         self.ask_at.take_if(|at| *at <= now).is_some()
     }
@@ -61,12 +61,12 @@ impl Opener {
         self.ask_at
     }
 
-    /// Everything up to the fence is applied.
-    pub(crate) fn fenced(&mut self) {
+    /// Everything up to the read barrier is applied.
+    pub(crate) fn confirmed(&mut self) {
         self.state = Opening::UpToDate;
     }
 
-    /// The fence was refused, for good or for now.
+    /// The read barrier was refused, for good or for now.
     pub(crate) fn refused(&mut self, now: Time, reason: &Refusal) {
         match reason {
             // `Invalid`: it has not been added to the cluster yet, so it has never served clients.
@@ -94,7 +94,7 @@ mod tests {
     /// A change of leader is waited out. Without a leader the replica opens with what its disk knows, once that
     /// is applied.
     #[test]
-    fn a_fence_opens_and_so_does_the_lack_of_one() {
+    fn a_barrier_opens_and_so_does_the_lack_of_one() {
         let mut opener = Opener::new();
         assert!(opener.asks(Time(1)) && !opener.asks(Time(1)));
         opener.refused(Time(1), &Refusal::LeaderChanged);
@@ -106,7 +106,7 @@ mod tests {
         opener.caught_up();
         assert_eq!(opener.state(), Opening::Alone);
         let mut other = Opener::new();
-        other.fenced();
+        other.confirmed();
         other.caught_up();
         assert_eq!(other.state(), Opening::UpToDate);
     }

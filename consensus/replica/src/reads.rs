@@ -1,20 +1,20 @@
-//! Linearizable reads: waiting reads share one fence, and are served once everything up to the fence has been
+//! Linearizable reads: waiting reads share one read barrier, and are served once everything up to the read barrier has been
 //! applied.
 
 use std::collections::BTreeMap;
 
 use synod_core::{Index, ReadId};
 
-/// Reads, from the request through the fence to the answer.
+/// Reads, from the request through the read barrier to the answer.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
-    /// Requested since the last flush; they share the next fence.
+    /// Requested since the last flush; they share the next read barrier.
     asked: Vec<ReadId>,
-    /// Fences that the protocol has not answered yet, with the reads that share each.
-    fences: BTreeMap<ReadId, Vec<ReadId>>,
-    /// Reads with a fence, by the position that must be applied first.
-    fenced: BTreeMap<Index, Vec<ReadId>>,
-    fences_made: u64,
+    /// Read barriers that the protocol has not answered yet, with the reads that share each.
+    barriers: BTreeMap<ReadId, Vec<ReadId>>,
+    /// Reads with a read barrier, by the position that must be applied first.
+    confirmed: BTreeMap<Index, Vec<ReadId>>,
+    barriers_made: u64,
 }
 
 impl Reads {
@@ -22,38 +22,38 @@ impl Reads {
         self.asked.push(read);
     }
 
-    /// Returns the fence that all reads since the last one share, or `None` if there are no reads.
-    pub(crate) fn next_fence(&mut self) -> Option<ReadId> {
+    /// Returns the read barrier that all reads since the last one share, or `None` if there are no reads.
+    pub(crate) fn next_barrier(&mut self) -> Option<ReadId> {
         if self.asked.is_empty() {
             return None;
         }
-        self.fences_made += 1;
-        let fence = ReadId(self.fences_made);
-        self.fences.insert(fence, std::mem::take(&mut self.asked));
-        Some(fence)
+        self.barriers_made += 1;
+        let barrier = ReadId(self.barriers_made);
+        self.barriers.insert(barrier, std::mem::take(&mut self.asked));
+        Some(barrier)
     }
 
-    /// The protocol has answered a fence: its reads must see everything up to `at`.
-    pub(crate) fn fenced(&mut self, fence: ReadId, at: Index) {
-        if let Some(reads) = self.fences.remove(&fence) {
-            self.fenced.entry(at).or_default().extend(reads);
+    /// The protocol has answered a read barrier: its reads must see everything up to `at`.
+    pub(crate) fn confirmed(&mut self, barrier: ReadId, at: Index) {
+        if let Some(reads) = self.barriers.remove(&barrier) {
+            self.confirmed.entry(at).or_default().extend(reads);
         }
     }
 
-    /// The protocol has refused a fence: returns its reads.
-    pub(crate) fn refused(&mut self, fence: ReadId) -> Vec<ReadId> {
-        self.fences.remove(&fence).unwrap_or_default()
+    /// The protocol has refused a read barrier: returns its reads.
+    pub(crate) fn refused(&mut self, barrier: ReadId) -> Vec<ReadId> {
+        self.barriers.remove(&barrier).unwrap_or_default()
     }
 
     /// Removes all reads that wait for a position: the deliveries up to there were undone.
-    pub(crate) fn take_fenced(&mut self) -> Vec<ReadId> {
-        std::mem::take(&mut self.fenced).into_values().flatten().collect()
+    pub(crate) fn take_confirmed(&mut self) -> Vec<ReadId> {
+        std::mem::take(&mut self.confirmed).into_values().flatten().collect()
     }
 
     /// Removes the reads that may be served once everything up to `applied` is in place.
     pub(crate) fn readable(&mut self, applied: Index) -> Vec<ReadId> {
         let mut readable = Vec::new();
-        while let Some(entry) = self.fenced.first_entry() {
+        while let Some(entry) = self.confirmed.first_entry() {
             if *entry.key() > applied {
                 break;
             }

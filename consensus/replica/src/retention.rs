@@ -15,8 +15,8 @@ const IDLE_CHECKS_MAX: u32 = 30;
 
 /// The peers that catch up from a snapshot.
 #[derive(Debug)]
-pub(crate) struct Latecomers {
-    peers: BTreeMap<NodeId, Latecomer>,
+pub(crate) struct LaggingPeers {
+    peers: BTreeMap<NodeId, LaggingPeer>,
     interval: Duration,
     check_at: Time,
     /// The decided position at the last check.
@@ -24,16 +24,16 @@ pub(crate) struct Latecomers {
 }
 
 #[derive(Debug)]
-struct Latecomer {
+struct LaggingPeer {
     needs: Retention,
     is_receiving: bool,
     idle_checks: u32,
 }
 
-impl Latecomers {
+impl LaggingPeers {
     /// Progress is checked at this interval.
-    pub(crate) fn new(interval: Duration) -> Latecomers {
-        Latecomers { peers: BTreeMap::new(), interval, check_at: Time::ZERO, decided: Index::ZERO }
+    pub(crate) fn new(interval: Duration) -> LaggingPeers {
+        LaggingPeers { peers: BTreeMap::new(), interval, check_at: Time::ZERO, decided: Index::ZERO }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -52,7 +52,7 @@ impl Latecomers {
             // The log since the snapshot may be as large as it already, and grow by as much during the transfer.
             let needs =
                 Retention { after, bytes: usize::try_from(bytes).unwrap_or(usize::MAX).saturating_mul(2) };
-            self.peers.insert(to, Latecomer { needs, is_receiving: true, idle_checks: 0 });
+            self.peers.insert(to, LaggingPeer { needs, is_receiving: true, idle_checks: 0 });
         }
         if now >= self.check_at {
             self.check_at = now + self.interval;
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     /// The position after which entries are kept at this second, while ten entries a second are decided.
-    fn kept(latecomers: &mut Latecomers, second: u64, is_receiving: bool, matched: u64) -> Option<u64> {
+    fn kept(lagging_peers: &mut LaggingPeers, second: u64, is_receiving: bool, matched: u64) -> Option<u64> {
         let (id, decided) = (NodeId(2), Index(100 + 10 * second));
         let status = || Status {
             role: Role::Leader,
@@ -99,26 +99,26 @@ mod tests {
             peers: vec![Peer { id, matched: Index(matched), silent: None, snapshotting: is_receiving }],
         };
         let transfers = is_receiving.then_some((id, Index(100), 5)).into_iter();
-        let needs = latecomers.update(Time::ZERO + Duration::from_secs(second), transfers, status);
+        let needs = lagging_peers.update(Time::ZERO + Duration::from_secs(second), transfers, status);
         needs.map(|needs| needs.after.0)
     }
 
     /// Entries stay during a long transfer, follow the peer's progress, and are released when it has caught up.
     #[test]
     fn entries_stay_until_the_peer_has_caught_up() {
-        let latecomers = &mut Latecomers::new(Duration::from_secs(1));
-        (0..100).for_each(|second| assert_eq!(kept(latecomers, second, true, 0), Some(100)));
-        assert_eq!(kept(latecomers, 100, false, 0), Some(100));
-        assert_eq!(kept(latecomers, 101, false, 600), Some(600));
-        assert_eq!(kept(latecomers, 102, false, 1115), None);
+        let lagging_peers = &mut LaggingPeers::new(Duration::from_secs(1));
+        (0..100).for_each(|second| assert_eq!(kept(lagging_peers, second, true, 0), Some(100)));
+        assert_eq!(kept(lagging_peers, 100, false, 0), Some(100));
+        assert_eq!(kept(lagging_peers, 101, false, 600), Some(600));
+        assert_eq!(kept(lagging_peers, 102, false, 1115), None);
     }
 
     /// A peer that makes no progress does not hold memory for ever.
     #[test]
     fn a_stalled_peer_is_given_up() {
-        let latecomers = &mut Latecomers::new(Duration::from_secs(1));
-        kept(latecomers, 0, true, 0);
-        let last = (1..100).take_while(|second| kept(latecomers, *second, false, 0).is_some()).last();
+        let lagging_peers = &mut LaggingPeers::new(Duration::from_secs(1));
+        kept(lagging_peers, 0, true, 0);
+        let last = (1..100).take_while(|second| kept(lagging_peers, *second, false, 0).is_some()).last();
         assert_eq!(last, Some(u64::from(IDLE_CHECKS_MAX) - 1));
     }
 }

@@ -207,7 +207,7 @@ impl<M: Clone> Transfers<M> {
         self.outgoing.retain(|to, outgoing| {
             let pumped = outgoing.pump(now, *to, chunk_bytes, &mut emit);
             let goes_on = pumped.is_ok();
-            if let Err(GivenUp::Unreadable(error)) = pumped {
+            if let Err(TransferFailure::Unreadable(error)) = pumped {
                 emit(Effect::Unreadable(error));
             }
             failed.extend((!goes_on).then_some(*to));
@@ -231,7 +231,7 @@ impl<M: Clone> Transfers<M> {
 }
 
 /// Why a transfer failed.
-enum GivenUp {
+enum TransferFailure {
     Unreadable(io::Error),
     NoAnswer,
 }
@@ -258,19 +258,19 @@ impl<M: Clone> Outgoing<M> {
         to: NodeId,
         chunk_bytes: usize,
         emit: &mut impl FnMut(Effect<M>),
-    ) -> Result<(), GivenUp> {
+    ) -> Result<(), TransferFailure> {
         let chunk = chunk_bytes as u64;
         if self.awaits_disk() {
             self.retry_at = now + self.patience;
         }
         if let Some(opening) = &self.opening {
             let Some(opened) = opening.take() else { return Ok(()) };
-            (self.snapshot, self.opening) = (opened.map_err(GivenUp::Unreadable)?, None);
+            (self.snapshot, self.opening) = (opened.map_err(TransferFailure::Unreadable)?, None);
         }
         if now >= self.retry_at {
             self.retries += 1;
             if self.retries > RETRIES_MAX {
-                return Err(GivenUp::NoAnswer);
+                return Err(TransferFailure::NoAnswer);
             }
             self.retry_at = now + self.patience;
             self.sent = self.held;
@@ -289,7 +289,7 @@ impl<M: Clone> Outgoing<M> {
             || first && self.snapshot.bytes == 0 && self.summed == 0
         {
             let Some(data) = self.next_chunk(chunk_bytes, emit) else { break };
-            let data = data.map_err(GivenUp::Unreadable)?;
+            let data = data.map_err(TransferFailure::Unreadable)?;
             let after = self.sent + data.len() as u64;
             if self.summed == self.sent {
                 self.sum = crc32c::crc32c_append(self.sum, &data);

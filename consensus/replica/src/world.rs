@@ -27,7 +27,7 @@ pub trait World<P: Protocol, M: Machine> {
     /// Everything that the read must see has been applied: serve it now.
     fn readable(&mut self, read: ReadId);
 
-    /// The read cannot get a fence.
+    /// The read cannot get a read barrier.
     fn unreadable(&mut self, read: ReadId, reason: Refusal);
 
     /// The last reconfiguration or transfer of leadership was refused before it began.
@@ -46,7 +46,7 @@ pub trait Io<P: Protocol, M: Machine> {
     /// [`Replica::durable`](crate::Replica::durable).
     fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn);
 
-    /// Starts the log anew: `records`, above `snapshot`, replace everything persisted so far. Once they are
+    /// Restarts the log: `records`, above `snapshot`, replace everything persisted so far. Once they are
     /// durable, so is everything up to `upto`, and older segments and snapshots may be deleted. Then it calls
     /// [`Replica::checkpointed`](crate::Replica::checkpointed), in the order in which the log got checkpoints
     /// and records.
@@ -72,7 +72,7 @@ pub trait Io<P: Protocol, M: Machine> {
 
     /// As [`Io::send`], for a packet that may wait until another one goes to the same peer, or until this
     /// replica is idle.
-    fn send_at_leisure(&mut self, to: NodeId, packet: Packet<P::Message>) {
+    fn send_low_priority(&mut self, to: NodeId, packet: Packet<P::Message>) {
         self.send(to, packet);
     }
 

@@ -7,12 +7,12 @@ use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, Error};
 
-use crate::names::{self, Allowed};
+use crate::names::{self, AllowedNames};
 use crate::profile::Purpose;
 use crate::revocation::RevocationFile;
 use crate::rules::{Rules, checks_signatures};
 use crate::trust::Trust;
-use crate::{Renewed, TlsError, choices, identity};
+use crate::{Reloadable, TlsError, choices, identity};
 
 /// The files and rules of a client.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +26,7 @@ pub struct ClientFiles {
 }
 
 /// What a client shows and trusts, kept up to date with its files.
-pub type ClientSide = Renewed<ClientConfig>;
+pub type ClientSide = Reloadable<ClientConfig>;
 
 impl ClientFiles {
     /// Reads the files.
@@ -47,7 +47,7 @@ impl ClientFiles {
         if let Some((certificate, key)) = &self.identity {
             paths.extend([certificate.clone(), key.clone()]);
         }
-        Renewed::new(paths, move || self.config(&revoked))
+        Reloadable::new(paths, move || self.config(&revoked))
     }
 
     fn config(&self, revoked: &RevocationFile) -> Result<ClientConfig, TlsError> {
@@ -74,7 +74,7 @@ struct Servers {
     /// None: any certificate will do.
     trust: Option<Trust>,
     revoked: RevocationFile,
-    allowed: Allowed,
+    allowed: AllowedNames,
 }
 
 impl ServerCertVerifier for Servers {

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use x509_parser::prelude::{GeneralName, NameConstraints, X509Certificate};
 
-use crate::profile::{refuse, uri_host};
 use crate::refusal::Refusal;
+use crate::x509::{refuse, uri_host};
 
 /// Checks the alternative names of the certificate at `depth` in a path.
 pub(crate) fn check(path: &[&X509Certificate<'_>], depth: usize) -> Result<(), Refusal> {

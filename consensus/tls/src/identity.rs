@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
-use crate::{PROVIDER, TlsError, names, pem, profile, refusal};
+use crate::{PROVIDER, TlsError, names, pem, profile, refusal, x509};
 
 /// The log warns of a certificate that expires within this time.
 const EXPIRES_SOON: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -24,7 +24,7 @@ pub(crate) fn read(certificate: &Path, key: &Path) -> Result<Arc<SingleCertAndKe
         }
         _ => {}
     }
-    let public = profile::parse(&chain[0])
+    let public = x509::parse(&chain[0])
         .and_then(|leaf| profile::check_key(&leaf).map(|()| leaf.public_key().raw.to_vec()))
         .map_err(|why| TlsError::in_file(certificate, refusal::sentence(&why.into())))?;
     let signer = PROVIDER.key_provider.load_private_key(pem::private_key(key)?).map_err(|_| {

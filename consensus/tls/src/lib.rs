@@ -1,4 +1,4 @@
-//! TLS for every port and every client: certificates from files, read anew when they change.
+//! TLS for every port and every client: certificates from files, reloaded when they change.
 //!
 //! | module | what |
 //! |---|---|
@@ -8,6 +8,7 @@
 //! | `identity` | the certificate and key that one side presents |
 //! | [`server`] | what a port shows, and whom it asks for a certificate |
 //! | [`client`] | whom a client trusts, and what it shows |
+//! | `x509` | reading a certificate |
 //! | `names` | the names in a certificate |
 //! | `trust` | the trusted CAs, and the search for a path to one |
 //! | `aws_lc` | AWS-LC's path validation |
@@ -38,12 +39,13 @@ mod rules;
 pub mod server;
 pub mod socket;
 mod trust;
+mod x509;
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
-pub use names::{Allowed, covers};
-pub use reload::Renewed;
+pub use names::{AllowedNames, covers};
+pub use reload::Reloadable;
 pub use rules::Rules;
 use rustls::crypto::CryptoProvider;
 pub use rustls::{ClientConnection, Connection, ServerConnection};

@@ -19,12 +19,12 @@ const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Clocks of a cluster's machines differ.
 const EARLIER: Duration = Duration::from_secs(3600);
 
-/// The certificate and key in `folder`, made if there are none, or if their time is over.
+/// The certificate and key in `directory`, made if there are none, or if their time is over.
 ///
 /// # Errors
 /// One sentence, when they cannot be written.
-pub fn certificate(folder: &Path, hosts: &[String], years: u32) -> Result<(PathBuf, PathBuf), TlsError> {
-    let (certificate, key) = (folder.join("cert.pem"), folder.join("key.pem"));
+pub fn certificate(directory: &Path, hosts: &[String], years: u32) -> Result<(PathBuf, PathBuf), TlsError> {
+    let (certificate, key) = (directory.join("cert.pem"), directory.join("key.pem"));
     if key.exists()
         && let Ok(chain) = pem::certificates(&certificate)
         && names::time_left(&chain[0]).is_some_and(|left| !left.is_zero())
@@ -32,7 +32,7 @@ pub fn certificate(folder: &Path, hosts: &[String], years: u32) -> Result<(PathB
         return Ok((certificate, key));
     }
     let wrong = |error: &dyn std::fmt::Display| {
-        TlsError::new(format!("{}: cannot generate a certificate: {error}", folder.display()))
+        TlsError::new(format!("{}: cannot generate a certificate: {error}", directory.display()))
     };
     // The usual curve: the library's own choice, P-384, takes thirty times as long to sign.
     let secret = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| wrong(&error))?;
@@ -45,7 +45,7 @@ pub fn certificate(folder: &Path, hosts: &[String], years: u32) -> Result<(PathB
     asked.not_before = (now - EARLIER).into();
     asked.not_after = (now + YEAR * years).into();
     let signed = asked.self_signed(&secret).map_err(|error| wrong(&error))?;
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|error| wrong(&error))?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(|error| wrong(&error))?;
     for (path, text) in [(&key, secret.serialize_pem()), (&certificate, signed.pem())] {
         let mut options = fs::OpenOptions::new();
         let file = options.write(true).create(true).truncate(true).mode(0o600).open(path);

@@ -4,50 +4,21 @@ use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustls::pki_types::CertificateDer;
-use x509_parser::asn1_rs::Tag;
-use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, X509Certificate};
+use x509_parser::prelude::GeneralName;
 
-use crate::profile;
 use crate::refusal::Refusal;
-
-/// The text of a part of a subject; `None` if it is not valid for its string type.
-pub(crate) fn text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
-    let bytes = attribute.attr_value().data;
-    let latin1 = |is_allowed: fn(&u8) -> bool| {
-        bytes.iter().map(|byte| is_allowed(byte).then_some(char::from(*byte))).collect()
-    };
-    match attribute.attr_value().tag() {
-        Tag::Utf8String => String::from_utf8(bytes.to_vec()).ok(),
-        Tag::PrintableString => {
-            latin1(|byte| byte.is_ascii_alphanumeric() || b" '()+,-./:=?*&".contains(byte))
-        }
-        Tag::NumericString => latin1(|byte| byte.is_ascii_digit() || *byte == b' '),
-        Tag::Ia5String => latin1(u8::is_ascii),
-        Tag::T61String => latin1(|_| true),
-        Tag::BmpString => {
-            let (units, []) = bytes.as_chunks::<2>() else { return None };
-            units.iter().map(|unit| char::from_u32(u16::from_be_bytes(*unit).into())).collect()
-        }
-        _ => None,
-    }
-}
+use crate::x509::{self, text};
 
 /// The certificate's common name, the last if there are several.
 pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let parsed = profile::parse(certificate).ok()?;
+    let parsed = x509::parse(certificate).ok()?;
     text(parsed.subject().iter_common_name().last()?).filter(|name| !name.is_empty())
-}
-
-/// How messages name a certificate. The other side chooses the text, so it is escaped and cut.
-pub(crate) fn label(certificate: &X509Certificate<'_>) -> String {
-    let parts: Vec<String> = certificate.subject().iter_attributes().filter_map(text).collect();
-    parts.join(", ").escape_debug().take(200).collect()
 }
 
 /// The hosts that a certificate is for: names, and addresses.
 pub(crate) fn hosts(certificate: &CertificateDer<'_>) -> (Vec<String>, Vec<IpAddr>) {
     let (mut names, mut addresses) = (Vec::new(), Vec::new());
-    let Ok(parsed) = profile::parse(certificate) else { return (names, addresses) };
+    let Ok(parsed) = x509::parse(certificate) else { return (names, addresses) };
     let listed = parsed.subject_alternative_name().ok().flatten();
     for name in listed.iter().flat_map(|listed| &listed.value.general_names) {
         match name {
@@ -65,21 +36,21 @@ pub(crate) fn hosts(certificate: &CertificateDer<'_>) -> (Vec<String>, Vec<IpAdd
 
 /// How long a certificate is good for; nothing for one that cannot be read.
 pub(crate) fn time_left(certificate: &CertificateDer<'_>) -> Option<Duration> {
-    let end = profile::parse(certificate).ok()?.validity().not_after.timestamp();
+    let end = x509::parse(certificate).ok()?.validity().not_after.timestamp();
     let end = UNIX_EPOCH + Duration::from_secs(end.max(0).unsigned_abs());
     Some(end.duration_since(SystemTime::now()).unwrap_or_default())
 }
 
 /// The names that a certificate must have one of, besides a valid signature; an empty list allows all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Allowed {
+pub struct AllowedNames {
     /// Common names, one of which must be the certificate's.
     pub common_names: Vec<String>,
     /// Hosts, for one of which the certificate must be.
     pub hosts: Vec<String>,
 }
 
-impl Allowed {
+impl AllowedNames {
     /// Whether the certificate is one of those.
     pub(crate) fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Refusal> {
         // In etcd's words, which alerting rules look for.

@@ -8,7 +8,7 @@ use rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer, SubjectPublicKeyInfoDer,
 };
 
-use crate::{TlsError, profile};
+use crate::{TlsError, x509};
 
 /// The size of a file of certificates or of a key; a larger one is refused.
 const BYTES_MAX: u64 = 64 << 20;
@@ -44,7 +44,7 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
         let why = "there is no certificate in it (a section that begins with -----BEGIN CERTIFICATE-----)";
         return Err(TlsError::in_file(path, why));
     }
-    match found.iter().position(|der| profile::parse(der).is_err()) {
+    match found.iter().position(|der| x509::parse(der).is_err()) {
         Some(index) => {
             Err(TlsError::in_file(path, format!("it is damaged: certificate {} is not X.509", index + 1)))
         }
@@ -77,7 +77,7 @@ pub fn public_key(path: &Path) -> Result<Vec<u8>, TlsError> {
         return Ok(key.to_vec());
     }
     let certificates = sections::<CertificateDer<'static>>(path, &text)?;
-    let key = certificates.first().and_then(|der| Some(profile::parse(der).ok()?.public_key().raw.to_vec()));
+    let key = certificates.first().and_then(|der| Some(x509::parse(der).ok()?.public_key().raw.to_vec()));
     key.ok_or_else(|| TlsError::in_file(path, "there is no public key or certificate in it (in PEM)"))
 }
 

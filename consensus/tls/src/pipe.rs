@@ -20,9 +20,9 @@ pub struct Pipe {
 }
 
 /// The socket, as TLS wants to write to it.
-struct Out<'a>(&'a Inner);
+struct SocketWriter<'a>(&'a Inner);
 
-impl io::Write for Out<'_> {
+impl io::Write for SocketWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.try_write(bytes)
     }
@@ -74,7 +74,7 @@ impl Pipe {
         let mut taken = 0;
         loop {
             while session.wants_write() {
-                match session.write_tls(&mut Out(&self.socket)) {
+                match session.write_tls(&mut SocketWriter(&self.socket)) {
                     Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                     Ok(_) => {}
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock && taken > 0 => return Ok(taken),

@@ -1,17 +1,18 @@
 //! What etcd demands of a certificate beyond AWS-LC's path validation: a strict encoding, strong algorithms, and a purpose.
 //!
-//! These rules only refuse. `cli/tests/tls/matrix.rs` compares the result with etcd's.
+//! These rules only refuse. `cli/tests/cli/tls/matrix.rs` compares the result with etcd's.
 
 use std::collections::HashSet;
 
 use x509_parser::asn1_rs::{Oid, Tag};
 use x509_parser::oid_registry as oids;
-use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate, X509Extension};
+use x509_parser::prelude::{GeneralName, ParsedExtension, X509Certificate, X509Extension};
 use x509_parser::public_key::PublicKey;
 use x509_parser::signature_algorithm::RsaSsaPssParams;
 
+use crate::constraints;
 use crate::refusal::Refusal;
-use crate::{constraints, names};
+use crate::x509::{self, malformed, refuse, uri_host};
 
 /// The sizes of RSA keys that rustls verifies signatures with.
 const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
@@ -27,23 +28,6 @@ pub(crate) enum Purpose {
     Server,
 }
 
-/// Parses exactly one certificate.
-pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Refusal> {
-    match X509Certificate::from_der(der) {
-        Ok(([], certificate)) => Ok(certificate),
-        _ => Err(malformed()),
-    }
-}
-
-pub(crate) fn malformed() -> Refusal {
-    Refusal::Invalid("a certificate is not valid X.509: issue it again".to_owned())
-}
-
-/// A refusal that names the certificate at fault.
-pub(crate) fn refuse(certificate: &X509Certificate<'_>, why: &str) -> Refusal {
-    Refusal::Invalid(format!("the certificate '{}' {why}", names::label(certificate)))
-}
-
 /// Checks a certificate that was presented, whether or not the path needs it.
 pub(crate) fn check_encoding(certificate: &X509Certificate<'_>) -> Result<(), Refusal> {
     let mut seen = HashSet::new();
@@ -54,7 +38,7 @@ pub(crate) fn check_encoding(certificate: &X509Certificate<'_>) -> Result<(), Re
         "a negative serial number".to_owned()
     } else if certificate.signature != certificate.signature_algorithm {
         "two different signature algorithms".to_owned()
-    } else if attributes.any(|attribute| names::text(attribute).is_none()) {
+    } else if attributes.any(|attribute| x509::text(attribute).is_none()) {
         "a subject or issuer with characters that its string type does not allow".to_owned()
     } else if let Some(wrong) = extensions.iter().find(|one| !seen.insert(&one.oid) || is_malformed(one)) {
         format!("a malformed or repeated extension ({})", wrong.oid)
@@ -94,12 +78,6 @@ fn is_malformed(extension: &X509Extension<'_>) -> bool {
 fn is_uri(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_graphic())
         && uri_host(text).is_none_or(|host| host.is_empty() || !host.split('.').any(str::is_empty))
-}
-
-/// The host of a URI, without user and port.
-pub(crate) fn uri_host(uri: &str) -> Option<&str> {
-    let authority = uri.split_once("://")?.1.split(['/', '?', '#']).next()?;
-    authority.rsplit('@').next()?.split(':').next()
 }
 
 fn has_rsa_or_ec_key(certificate: &X509Certificate<'_>) -> bool {

@@ -11,23 +11,23 @@ use crate::TlsError;
 /// A file that changed so recently may be in the middle of being written: it is looked at again.
 const SETTLED_AFTER: Duration = Duration::from_secs(1);
 
-/// Something that is made from files, and made anew when one of them has changed.
-pub struct Renewed<T> {
+/// Something that is made from files, and rebuilt when one of them has changed.
+pub struct Reloadable<T> {
     paths: Vec<PathBuf>,
     make: Box<dyn Fn() -> Result<T, TlsError> + Send + Sync>,
-    held: Mutex<Held<T>>,
+    held: Mutex<Loaded<T>>,
 }
 
-struct Held<T> {
+struct Loaded<T> {
     made: Arc<T>,
-    seen: Vec<Print>,
+    seen: Vec<Fingerprint>,
     /// Whether the files could not be used as they were seen last.
     is_outdated: bool,
 }
 
 /// What tells one state of a file from another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Print {
+enum Fingerprint {
     /// Nothing can be said: look again.
     Unsettled,
     File {
@@ -38,23 +38,23 @@ enum Print {
     },
 }
 
-impl Print {
-    fn of(path: &Path) -> Print {
-        let Ok(found) = fs::metadata(path) else { return Print::Unsettled };
+impl Fingerprint {
+    fn of(path: &Path) -> Fingerprint {
+        let Ok(found) = fs::metadata(path) else { return Fingerprint::Unsettled };
         let changed = UNIX_EPOCH + Duration::from_secs(found.ctime().max(0).unsigned_abs());
         match SystemTime::now().duration_since(changed) {
-            Ok(age) if age > SETTLED_AFTER => Print::File {
+            Ok(age) if age > SETTLED_AFTER => Fingerprint::File {
                 device: found.dev(),
                 inode: found.ino(),
                 length: found.len(),
                 changed: (found.ctime(), found.ctime_nsec()),
             },
-            _ => Print::Unsettled,
+            _ => Fingerprint::Unsettled,
         }
     }
 }
 
-impl<T> Renewed<T> {
+impl<T> Reloadable<T> {
     /// Makes it for the first time.
     ///
     /// # Errors
@@ -62,10 +62,14 @@ impl<T> Renewed<T> {
     pub(crate) fn new(
         paths: Vec<PathBuf>,
         make: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,
-    ) -> Result<Renewed<T>, TlsError> {
-        let seen = paths.iter().map(|path| Print::of(path)).collect();
+    ) -> Result<Reloadable<T>, TlsError> {
+        let seen = paths.iter().map(|path| Fingerprint::of(path)).collect();
         let made = Arc::new(make()?);
-        Ok(Renewed { paths, make: Box::new(make), held: Mutex::new(Held { made, seen, is_outdated: false }) })
+        Ok(Reloadable {
+            paths,
+            make: Box::new(make),
+            held: Mutex::new(Loaded { made, seen, is_outdated: false }),
+        })
     }
 
     /// What the files say now. While they cannot be used, what they said before: a certificate and its key are seldom replaced in the same
@@ -88,19 +92,19 @@ impl<T> Renewed<T> {
         Ok(held.made.clone())
     }
 
-    fn refresh(&self, held: &mut Held<T>) -> Result<(), TlsError> {
-        let now: Vec<Print> = self.paths.iter().map(|path| Print::of(path)).collect();
+    fn refresh(&self, held: &mut Loaded<T>) -> Result<(), TlsError> {
+        let now: Vec<Fingerprint> = self.paths.iter().map(|path| Fingerprint::of(path)).collect();
         // A failure is retried even if no file has changed: the process may have been out of file descriptors.
-        if now == held.seen && !now.contains(&Print::Unsettled) && !held.is_outdated {
+        if now == held.seen && !now.contains(&Fingerprint::Unsettled) && !held.is_outdated {
             return Ok(());
         }
         held.is_outdated = true;
-        *held = Held { made: Arc::new((self.make)()?), seen: now, is_outdated: false };
+        *held = Loaded { made: Arc::new((self.make)()?), seen: now, is_outdated: false };
         Ok(())
     }
 }
 
-impl<T> std::fmt::Debug for Renewed<T> {
+impl<T> std::fmt::Debug for Reloadable<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Renewed").field("paths", &self.paths).finish_non_exhaustive()
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
 use crate::refusal::Refusal;
-use crate::{Renewed, TlsError, pem};
+use crate::{Reloadable, TlsError, pem};
 
 /// The revoked serial numbers, each with the issuers that have revoked it.
 #[derive(Debug, Default)]
@@ -46,11 +46,11 @@ impl Revoked {
 
 /// A file of revocation lists, or none. It is reloaded on its own, so that a broken key file cannot hold it back.
 #[derive(Clone, Debug)]
-pub(crate) struct RevocationFile(Option<Arc<Renewed<Revoked>>>);
+pub(crate) struct RevocationFile(Option<Arc<Reloadable<Revoked>>>);
 
 impl RevocationFile {
     pub(crate) fn open(path: Option<PathBuf>) -> Result<RevocationFile, TlsError> {
-        let open = |path: PathBuf| Renewed::new(vec![path.clone()], move || Revoked::read(&path));
+        let open = |path: PathBuf| Reloadable::new(vec![path.clone()], move || Revoked::read(&path));
         Ok(RevocationFile(path.map(open).transpose()?.map(Arc::new)))
     }
 

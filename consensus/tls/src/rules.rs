@@ -7,8 +7,8 @@ use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
 use rustls::{CertificateError, DigitallySignedStruct, Error};
 
 use crate::choices::Choices;
-use crate::names::Allowed;
-use crate::{PROVIDER, profile};
+use crate::names::AllowedNames;
+use crate::{PROVIDER, profile, x509};
 
 /// Whom one side of a connection trusts, and how it speaks.
 #[derive(Clone, Debug, Default)]
@@ -16,7 +16,7 @@ pub struct Rules {
     /// Whom the other side's certificates must come from; none: the authorities that this machine trusts.
     pub authorities: Option<PathBuf>,
     /// Which of these certificates will do.
-    pub allowed: Allowed,
+    pub allowed: AllowedNames,
     /// Versions and cipher suites.
     pub choices: Choices,
     /// The protocols that are spoken inside, by their ALPN names; none: any.
@@ -31,7 +31,7 @@ impl Rules {
 
 /// Handshake signatures are verified with the bare key, because rustls parses only certificates of version 3.
 fn public_key(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
-    let parsed = profile::parse(certificate)?;
+    let parsed = x509::parse(certificate)?;
     profile::check_key(&parsed)?;
     Ok(parsed.public_key().raw.to_vec().into())
 }
@@ -42,7 +42,7 @@ pub(crate) fn verify_tls12_signature(
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
     let key = public_key(certificate)?;
-    let key = webpki::RawPublicKeyEntity::try_from(&key).map_err(|_| profile::malformed())?;
+    let key = webpki::RawPublicKeyEntity::try_from(&key).map_err(|_| x509::malformed())?;
     // In TLS 1.2 a scheme does not fix the curve, so it stands for several algorithms.
     let schemes = PROVIDER.signature_verification_algorithms.mapping.iter();
     let mut algorithms = schemes.filter(|(scheme, _)| *scheme == signed.scheme).flat_map(|(_, all)| *all);

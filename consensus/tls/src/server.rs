@@ -8,12 +8,12 @@ use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DistinguishedName, Error, ServerConfig};
 
-use crate::names::Allowed;
+use crate::names::AllowedNames;
 use crate::profile::Purpose;
 use crate::revocation::RevocationFile;
 use crate::rules::{Rules, checks_signatures};
 use crate::trust::Trust;
-use crate::{Renewed, TlsError, choices, identity};
+use crate::{Reloadable, TlsError, choices, identity};
 
 /// The files and rules of a port.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub struct ServerFiles {
 }
 
 /// What a port shows, kept up to date with its files.
-pub type ServerSide = Renewed<ServerConfig>;
+pub type ServerSide = Reloadable<ServerConfig>;
 
 impl ServerFiles {
     /// Reads the files.
@@ -42,7 +42,7 @@ impl ServerFiles {
         let mut paths = vec![self.certificate.clone(), self.key.clone()];
         paths.extend(self.rules.authorities.clone());
         let revoked = RevocationFile::open(self.revoked.clone())?;
-        Renewed::new(paths, move || self.config(&revoked))
+        Reloadable::new(paths, move || self.config(&revoked))
     }
 
     fn config(&self, revoked: &RevocationFile) -> Result<ServerConfig, TlsError> {
@@ -60,7 +60,7 @@ impl ServerFiles {
         };
         let mut config = builder.with_cert_resolver(identity);
         config.alpn_protocols = self.rules.alpn();
-        // Every connection proves anew who it is: what was revoked or has expired meanwhile does not come back by a ticket.
+        // Every connection proves again who it is: what was revoked or has expired meanwhile does not come back by a ticket.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(config)
@@ -72,7 +72,7 @@ impl ServerFiles {
 struct Clients {
     trust: Trust,
     revoked: RevocationFile,
-    allowed: Allowed,
+    allowed: AllowedNames,
 }
 
 impl ClientCertVerifier for Clients {

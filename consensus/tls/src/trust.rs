@@ -14,6 +14,7 @@ use crate::aws_lc::{self, Failure, Lookup, X509};
 use crate::profile::{self, Purpose};
 use crate::refusal::Refusal;
 use crate::revocation::Revoked;
+use crate::x509;
 use crate::{TlsError, constraints, pem};
 
 /// Certificates that the other side of a connection may present; a longer chain is refused.
@@ -35,9 +36,9 @@ struct Parsed<'a> {
 
 impl Parsed<'_> {
     fn new(der: &[u8]) -> Result<Parsed<'_>, Refusal> {
-        let fields = profile::parse(der)?;
+        let fields = x509::parse(der)?;
         profile::check_encoding(&fields)?;
-        Ok(Parsed { fields, x509: X509::parse(der).ok_or_else(profile::malformed)? })
+        Ok(Parsed { fields, x509: X509::parse(der).ok_or_else(x509::malformed)? })
     }
 
     fn subject(&self) -> &[u8] {
@@ -55,7 +56,7 @@ impl Trust {
         let mut trust = Trust { certificates: Vec::new(), subjects: Vec::new() };
         for certificate in found {
             // Only the machine's list can have others: those of a file were parsed when it was read.
-            if let Ok(subject) = profile::parse(&certificate).map(|it| it.subject().as_raw().to_vec()) {
+            if let Ok(subject) = x509::parse(&certificate).map(|it| it.subject().as_raw().to_vec()) {
                 trust.subjects.push(subject.into());
                 trust.certificates.push(certificate);
             }
@@ -153,7 +154,7 @@ fn search(chain: &[Parsed<'_>], anchor: &Parsed<'_>, purpose: Purpose, now: i64)
     if let Some(ca) = chain[1..].iter().chain([anchor]).find(may_not_sign) {
         keep_specific(
             &mut refusal,
-            profile::refuse(&ca.fields, "may not sign others: its keyUsage lacks keyCertSign"),
+            x509::refuse(&ca.fields, "may not sign others: its keyUsage lacks keyCertSign"),
         );
     }
     Err(refusal)
@@ -192,5 +193,5 @@ fn reason(failure: &Failure, certificate: &X509Certificate<'_>) -> Refusal {
         sys::X509_V_ERR_NO_EXPLICIT_POLICY => "lacks a certificate policy that its CA requires",
         _ => "or a CA above it has an invalid extension, name or key: `openssl verify` shows which",
     };
-    profile::refuse(certificate, why)
+    x509::refuse(certificate, why)
 }

@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 
 use super::Shared;
-use super::link::{Due, Link};
+use super::link::{Urgency, Link};
 
 /// The beats to one peer.
 pub(super) struct Beats {
@@ -38,7 +38,7 @@ impl Beats {
         message.clear();
         write(&mut message);
         if !self.link.send_if_idle(&message) {
-            self.link.send(Due::Now, |out| out.extend_from_slice(&message));
+            self.link.send(Urgency::Now, |out| out.extend_from_slice(&message));
         }
         let now = Instant::now();
         *last = Some(Beat { message, posted: now, sent: now });

@@ -58,19 +58,19 @@ struct Queue {
     frames: BytesMut,
     is_connected: bool,
     /// When the queued frames are due.
-    due: Due,
+    due: Urgency,
     /// The connection while the link's task is not writing, so that other threads may write.
     idle: Option<Arc<PeerWriter>>,
 }
 
 /// When queued frames are sent; the most urgent one determines it for all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Due {
+pub(super) enum Urgency {
     /// Low priority: with the next message, or on [`Link::hurry`].
     #[default]
-    AtLeisure,
+    LowPriority,
     /// With the next [`Link::dispatch`], at the end of the event loop iteration.
-    WithTheTurn,
+    EndOfIteration,
     /// The link's task has been woken to write them.
     Now,
 }
@@ -123,7 +123,7 @@ impl Link {
     }
 
     /// Queues a message, or drops it if the link is down or its queue full.
-    pub(super) fn send(&self, due: Due, write: impl FnOnce(&mut BytesMut)) {
+    pub(super) fn send(&self, due: Urgency, write: impl FnOnce(&mut BytesMut)) {
         let max = match self.channel {
             Channel::Messages => TALK_BYTES_MAX,
             Channel::Bulk => BULK_BYTES_MAX,
@@ -138,10 +138,10 @@ impl Link {
             self.numbers.send_failures.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        let before = if queue.frames.is_empty() { Due::AtLeisure } else { queue.due };
+        let before = if queue.frames.is_empty() { Urgency::LowPriority } else { queue.due };
         frame::encode(&mut queue.frames, Kind::Data, write);
         queue.due = before.max(due);
-        let wakes = queue.due == Due::Now && before != Due::Now;
+        let wakes = queue.due == Urgency::Now && before != Urgency::Now;
         drop(queue);
         if wakes {
             self.ready.notify_one();
@@ -153,14 +153,14 @@ impl Link {
     /// of low priority remain.
     pub(super) fn dispatch(&self) -> bool {
         let mut queue = self.queue.lock();
-        if queue.frames.is_empty() || queue.due == Due::Now {
+        if queue.frames.is_empty() || queue.due == Urgency::Now {
             return false;
         }
-        if queue.due == Due::AtLeisure {
+        if queue.due == Urgency::LowPriority {
             return true;
         }
         if !queue.write_out(&self.numbers) {
-            queue.due = Due::Now;
+            queue.due = Urgency::Now;
             drop(queue);
             self.ready.notify_one();
         }
@@ -179,7 +179,7 @@ impl Link {
         }
         frame::encode(&mut queue.frames, Kind::Data, |out| out.extend_from_slice(message));
         if !queue.write_out(&self.numbers) {
-            queue.due = Due::Now;
+            queue.due = Urgency::Now;
             drop(queue);
             self.ready.notify_one();
         }
@@ -189,7 +189,7 @@ impl Link {
     /// Wakes the link's task to write the queue.
     pub(super) fn hurry(&self) {
         let mut queue = self.queue.lock();
-        if !queue.frames.is_empty() && std::mem::replace(&mut queue.due, Due::Now) != Due::Now {
+        if !queue.frames.is_empty() && std::mem::replace(&mut queue.due, Urgency::Now) != Urgency::Now {
             drop(queue);
             self.ready.notify_one();
         }
@@ -260,8 +260,8 @@ pub(super) async fn run(link: Arc<Link>, identity: Identity, inbound: Arc<dyn In
                 link.set_connected(false);
                 link.report(inbound.as_ref(), LinkEvent::Down);
                 match ended {
-                    Ended::Idle => continue,
-                    Ended::Lost(error) => error.to_string(),
+                    LinkEnd::Idle => continue,
+                    LinkEnd::Lost(error) => error.to_string(),
                 }
             }
             Ok(Err(error)) => error.to_string(),
@@ -335,7 +335,7 @@ async fn dial(
     }
 }
 
-enum Ended {
+enum LinkEnd {
     /// An idle bulk connection was closed.
     Idle,
     /// The connection broke.
@@ -343,10 +343,10 @@ enum Ended {
 }
 
 /// Writes the queue and sends pings until the connection ends.
-async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream) -> Ended {
+async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream) -> LinkEnd {
     let (reader, writer) = match secure::split(stream) {
         Ok(both) => both,
-        Err(error) => return Ended::Lost(error),
+        Err(error) => return LinkEnd::Lost(error),
     };
     let writer = Arc::new(writer);
     let started = Instant::now();
@@ -366,13 +366,13 @@ async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream) -> Ended {
         link.take(&mut buffer, &writer);
         tokio::select! {
             biased;
-            error = &mut hearing => return Ended::Lost(error),
+            error = &mut hearing => return LinkEnd::Lost(error),
             _ = pings.tick() => {
                 if waiting.lock().is_some_and(|since| since.elapsed() > SILENCE_MAX) {
-                    return Ended::Lost(io::Error::other(format!("the peer was silent for {SILENCE_MAX:?}")));
+                    return LinkEnd::Lost(io::Error::other(format!("the peer was silent for {SILENCE_MAX:?}")));
                 }
                 if link.channel == Channel::Bulk && buffer.is_empty() && written.elapsed() > SILENCE_MAX {
-                    return Ended::Idle;
+                    return LinkEnd::Idle;
                 }
                 waiting.lock().get_or_insert_with(Instant::now);
                 let clock = started.elapsed().as_nanos() as u64;
@@ -390,9 +390,9 @@ async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream) -> Ended {
         tokio::select! {
             biased;
             result = write(link, &writer, &buffer, &waiting) => if let Err(error) = result {
-                return Ended::Lost(error);
+                return LinkEnd::Lost(error);
             },
-            error = &mut hearing => return Ended::Lost(error),
+            error = &mut hearing => return LinkEnd::Lost(error),
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Each member connects to every other one, and sends only on connections that it opened; accepted ones deliver
 //! messages to the node. A message is encoded directly into the buffer of its link. At the end of an event loop
 //! iteration, the node writes each buffer with one call as far as the socket accepts it, and the link's task writes the
-//! rest; see [`link::Due`]. The transport may lose messages, and counts them: if a link is down or its buffer full, the
+//! rest; see [`link::Urgency`]. The transport may lose messages, and counts them: if a link is down or its buffer full, the
 //! message is dropped, because protocols retransmit and newer messages are worth more. Snapshot chunks have connections
 //! of their own, opened on demand, so that they never delay messages. So do liveness beats, so that nothing delays them.
 //!
@@ -34,7 +34,7 @@ use beats::{Beats, Repeater};
 pub use frame::FRAME_BYTES_MAX;
 pub use hello::Channel;
 
-use link::{Due, Link};
+use link::{Link, Urgency};
 pub use numbers::PeerNumbers;
 pub use pages::MEMBERSHIP_PATH;
 pub use secure::PeerSecurity;
@@ -74,7 +74,7 @@ pub struct PeerListener {
 }
 
 /// The JSON body of an HTTP page.
-pub type Answering = Pin<Box<dyn Future<Output = String> + Send>>;
+pub type PageFuture = Pin<Box<dyn Future<Output = String> + Send>>;
 
 /// The receiver of inbound messages, and the content of the peer port's HTTP pages.
 pub trait Inbound: Send + Sync + 'static {
@@ -86,7 +86,7 @@ pub trait Inbound: Send + Sync + 'static {
     fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>);
     /// The page at `path`, or `None` for 404; `query` is what follows the `?`. Called for every HTTP request on the
     /// peer port, but awaited only if the method suits the path.
-    fn page(&self, path: &str, query: &str) -> Option<Answering>;
+    fn page(&self, path: &str, query: &str) -> Option<PageFuture>;
     /// Offers a peer's greeting before any check. A process that is no member yet takes it, which closes the connection.
     fn intercept(&self, _greeting: &Greeting) -> bool {
         false
@@ -98,15 +98,15 @@ pub trait Inbound: Send + Sync + 'static {
 }
 
 /// An encoded message that can be sent from any thread.
-pub struct Prepared {
+pub struct PreparedMessage {
     link: Arc<Link>,
     message: Bytes,
 }
 
-impl Prepared {
+impl PreparedMessage {
     /// Sends it at once, or drops and counts it.
     pub fn send(self) {
-        self.link.send(Due::WithTheTurn, |out| out.extend_from_slice(&self.message));
+        self.link.send(Urgency::EndOfIteration, |out| out.extend_from_slice(&self.message));
         self.link.dispatch();
     }
 }
@@ -200,8 +200,8 @@ impl Transport {
         let peers = self.shared.peers.read();
         if let Some(peer) = peers.get(&to) {
             match channel {
-                Channel::Messages => peer.talk.send(Due::Now, write),
-                Channel::Bulk => peer.bulk.send(Due::Now, write),
+                Channel::Messages => peer.talk.send(Urgency::Now, write),
+                Channel::Bulk => peer.bulk.send(Urgency::Now, write),
                 Channel::Beats => peer.beats.send(write),
             }
         }
@@ -228,24 +228,24 @@ impl Transport {
     /// As [`Transport::send`] for a protocol message, but written by [`Transport::dispatch`].
     pub fn send_with_the_turn(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) {
         if let Some(peer) = self.shared.peers.read().get(&to) {
-            peer.talk.send(Due::WithTheTurn, write);
+            peer.talk.send(Urgency::EndOfIteration, write);
         }
     }
 
     /// As [`Transport::send`] for a protocol message of low priority: with the next message to the same peer, or on
     /// [`Transport::hurry`].
-    pub fn send_at_leisure(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) {
+    pub fn send_low_priority(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) {
         if let Some(peer) = self.shared.peers.read().get(&to) {
-            peer.talk.send(Due::AtLeisure, write);
+            peer.talk.send(Urgency::LowPriority, write);
         }
     }
 
     /// Encodes a protocol message to be sent later, from any thread.
-    pub fn prepare(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) -> Option<Prepared> {
+    pub fn prepare(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) -> Option<PreparedMessage> {
         let link = self.shared.peers.read().get(&to)?.talk.clone();
         let mut message = BytesMut::new();
         write(&mut message);
-        Some(Prepared { link, message: message.freeze() })
+        Some(PreparedMessage { link, message: message.freeze() })
     }
 
     /// Writes the messages of this event loop iteration as far as the sockets accept them. Returns whether messages of

@@ -208,7 +208,7 @@ impl PrimaryBackup {
             }
         }
         if !agrees {
-            self.disk.begin_anew(Index::ZERO);
+            self.disk.reset_to(Index::ZERO);
         }
         self.log.rebase(last);
         out.record(Record::Base(last));

@@ -7,7 +7,7 @@ use super::{Ballot, Entry, Part, PrimaryBackup, View};
 impl PrimaryBackup {
     /// Role and view. A learner counts as a backup, which avoids a look at the members.
     #[must_use]
-    pub fn standing(&self) -> (Role, u64) {
+    pub fn role_and_term(&self) -> (Role, u64) {
         let role = match &self.part {
             Part::Primary(_) => Role::Primary,
             Part::Backup => Role::Backup,

@@ -9,14 +9,14 @@
 use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time};
 
 use super::message::{Body, Message, Position, ViewNumber};
-use super::primary::Backed;
+use super::primary::BackupProgress;
 use super::{Options, Part, PrimaryBackup};
 use crate::flow::{InstallsSnapshots, LeaderBased, Requests, TakesHints, leader_based, request_messages};
 
 impl LeaderBased for PrimaryBackup {
     type Term = ViewNumber;
     type Leader = ViewNumber;
-    type Peer = Backed;
+    type Peer = BackupProgress;
 
     leader_based!(Primary, Backup, LeaseByOldClock HintEndsLease ForwardTwice);
 

@@ -88,7 +88,7 @@ use agreement::{Proposal, Register};
 pub use message::{Accepted, Ballot, Body, Entry, Message, Position, Record, Replication, View, ViewNumber};
 pub use mutants::Mutant;
 pub use options::{AfterLoss, Options};
-use primary::Leading;
+use primary::LeaderState;
 
 /// A primary-backup replica.
 ///
@@ -145,7 +145,7 @@ pub struct PrimaryBackup {
 /// The replica's role in its view, with that role's state.
 enum Part {
     Backup,
-    Primary(Leading),
+    Primary(LeaderState),
 }
 
 impl Protocol for PrimaryBackup {
@@ -169,7 +169,7 @@ impl Protocol for PrimaryBackup {
     }
 
     fn status(&self) -> Status {
-        let (role, view) = self.standing();
+        let (role, view) = self.role_and_term();
         self.status_as(role, view)
     }
 }

@@ -10,7 +10,7 @@ use synod_core::{Index, NodeId, Output};
 
 use super::agreement::Promise;
 use super::message::{Accepted, Message, Replication, View, ViewNumber};
-use super::primary::Leading;
+use super::primary::LeaderState;
 use super::{Options, Part, PrimaryBackup};
 use crate::flow::LeaderBased as _;
 use crate::options::{acknowledges, has_mutants, promises};
@@ -135,20 +135,20 @@ impl PrimaryBackup {
     }
 
     /// A member joins the view once it has all that this primary took over, and all that it decided since.
-    pub(super) fn may_join(&self, leading: &Leading, node: NodeId) -> bool {
+    pub(super) fn may_join(&self, leading: &LeaderState, node: NodeId) -> bool {
         let needed = match self.view.replication {
             Replication::Sync => self.decided,
             // No decision waits for it: nearly caught up is enough.
             Replication::Async => leading.decided_before,
         };
-        let has_it = |peer: &super::primary::Backed| peer.matched >= needed.max(leading.begins_at);
+        let has_it = |peer: &super::primary::BackupProgress| peer.matched >= needed.max(leading.begins_at);
         leading.peers.get(&node).is_some_and(has_it) || self.has(Mutant::JoinsEarly)
     }
 
     /// A restarted primary does not continue in its old view.
     pub(super) fn stay_backup(&mut self) {
         if self.has(Mutant::LeadsAfterRestart) && self.view.primary == Some(self.id) {
-            self.part = Part::Primary(Leading::new(self.view.number, self.now));
+            self.part = Part::Primary(LeaderState::new(self.view.number, self.now));
             self.leader = Some(self.id);
             self.meet_members();
         }

@@ -26,8 +26,8 @@ const FILLERS_MAX: usize = 1000;
 const AHEAD_MAX: u64 = 1 << 20;
 
 /// The state of a primary. It begins with the first entry of its reign.
-pub(super) struct Leading {
-    leadership: Leadership<Backed>,
+pub(super) struct LeaderState {
+    leadership: Leadership<BackupProgress>,
     /// The first view of its uninterrupted reign.
     pub(super) reign: ViewNumber,
     /// Replicas outside the view that are proposed for the next: nothing is decided without them any more.
@@ -40,10 +40,10 @@ pub(super) struct Leading {
     pub(super) change: Option<Arc<Members>>,
 }
 
-extends!(Leading, leadership: Leadership<Backed>);
+extends!(LeaderState, leadership: Leadership<BackupProgress>);
 
 /// A primary's view of one other member.
-pub(crate) struct Backed {
+pub(crate) struct BackupProgress {
     pub(super) progress: Progress,
     /// When it last had everything, or made progress.
     moved: Time,
@@ -52,9 +52,9 @@ pub(crate) struct Backed {
     strays: Option<Index>,
 }
 
-extends!(Backed, progress: Contact);
+extends!(BackupProgress, progress: Contact);
 
-impl Peer for Backed {
+impl Peer for BackupProgress {
     fn begin_snapshot(&mut self, now: Time) {
         self.progress.begin_snapshot(now);
     }
@@ -64,9 +64,9 @@ impl Peer for Backed {
     }
 }
 
-impl Leading {
-    pub(super) fn new(reign: ViewNumber, now: Time) -> Leading {
-        Leading {
+impl LeaderState {
+    pub(super) fn new(reign: ViewNumber, now: Time) -> LeaderState {
+        LeaderState {
             leadership: Leadership::new(Index::ZERO, now),
             reign,
             joining: BTreeSet::new(),
@@ -87,9 +87,9 @@ impl Leading {
     }
 }
 
-impl Backed {
-    fn new(next: Index, now: Time) -> Backed {
-        Backed { progress: Progress::new(next, now), moved: now, strays: None }
+impl BackupProgress {
+    fn new(next: Index, now: Time) -> BackupProgress {
+        BackupProgress { progress: Progress::new(next, now), moved: now, strays: None }
     }
 
     /// Whether the member keeps up, so that decisions need not wait for it in vain.
@@ -131,7 +131,7 @@ impl PrimaryBackup {
         let next = self.log.last().index.next();
         leading.peers.retain(|node, _| members.contains(*node));
         for node in members.all().filter(|node| *node != id) {
-            leading.peers.entry(node).or_insert_with(|| Backed::new(next, now));
+            leading.peers.entry(node).or_insert_with(|| BackupProgress::new(next, now));
         }
         leading.heartbeat_due = now;
     }
@@ -160,7 +160,7 @@ impl PrimaryBackup {
                 progress.told = self.decided;
                 // A decision is a fact, and the next entries repeat it.
                 let message = Message::Decided { view, decided: self.decided };
-                if may_speak { out.send_at_leisure(id, message) } else { out.send(id, message) }
+                if may_speak { out.send_low_priority(id, message) } else { out.send(id, message) }
             }
         }
         for id in snapshots {

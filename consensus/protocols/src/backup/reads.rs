@@ -44,7 +44,7 @@ impl PrimaryBackup {
                 out.refuse_read(read, Refusal::Unsupported(LOSS));
             }
         } else if self.leads() {
-            self.fence_reads(out);
+            self.request_read_barrier(out);
         } else {
             self.forward_reads(out);
         }

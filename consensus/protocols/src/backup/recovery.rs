@@ -18,14 +18,14 @@ use crate::flow::{Clients, Compacting as _, Disk, Log, Snapshots};
 use crate::opening::{Life, Start};
 
 /// The state restored from the records.
-struct Restored {
+struct RecoveredState {
     view: Arc<View>,
     register: Register,
     log: Log<Entry>,
     life: u64,
 }
 
-impl Restored {
+impl RecoveredState {
     fn replay(&mut self, record: Record) {
         match record {
             Record::Life(life) => self.life = life,
@@ -52,7 +52,7 @@ impl Restored {
 impl PrimaryBackup {
     pub(super) fn recover(start: Start<Self>, out: &mut Output<Self>) -> PrimaryBackup {
         let Start { config, now, state, .. } = start;
-        let mut found = Restored {
+        let mut found = RecoveredState {
             view: Arc::new(View::initial(&config.members)),
             register: Register::default(),
             log: Log::new(Position::default()),

@@ -16,7 +16,7 @@ use synod_core::{Change, Index, Members, NodeId, Output, Refusal};
 
 use super::agreement::Promise;
 use super::message::{Body, Position, Replication, View, ViewNumber};
-use super::primary::Leading;
+use super::primary::LeaderState;
 use super::{Part, PrimaryBackup};
 use crate::flow::{Compacting as _, LeaderBased as _, Transfer, begin_transfer};
 
@@ -100,7 +100,7 @@ impl PrimaryBackup {
     }
 
     /// The successor of this primary: a replica of its view with its whole log.
-    fn heir(&self, leading: &Leading, members: &Members) -> Option<NodeId> {
+    fn heir(&self, leading: &LeaderState, members: &Members) -> Option<NodeId> {
         let wanted = leading.transfer.as_ref().and_then(|transfer| transfer.to);
         let last = self.log.last().index;
         let fits = |node: &NodeId| {
@@ -143,7 +143,7 @@ impl PrimaryBackup {
             if let Part::Primary(leading) = &mut self.part {
                 leading.go_on();
             } else {
-                self.part = Part::Primary(Leading::new(self.view.number, self.now));
+                self.part = Part::Primary(LeaderState::new(self.view.number, self.now));
                 self.clients.reads.lead();
             }
             self.meet_members();
@@ -179,7 +179,7 @@ impl PrimaryBackup {
         self.view.loss > ViewNumber(0)
     }
 
-    /// Stops leading in this view for good.
+    /// Stops leading in this view permanently.
     pub(super) fn resign(&mut self) {
         self.clients.reads.stop_leading(self.now);
         self.part = Part::Backup;

@@ -36,7 +36,7 @@ pub use crate::options::OptionsError;
 pub use message::{Message, Record};
 pub use mutants::Mutant;
 pub use options::Options;
-use rounds::{Heard, Phase, Said, Vote};
+use rounds::{OwnVotes, Phase, ReceivedVotes, Vote};
 
 /// The place of the only decision.
 const PLACE: Index = Index(1);
@@ -57,11 +57,11 @@ pub struct BenOr {
     round: u64,
     phase: Phase,
     /// What this replica said, by round.
-    said: BTreeMap<u64, Said>,
+    said: BTreeMap<u64, OwnVotes>,
     /// What it said lately, until its disk holds it.
     own: VecDeque<(Lsn, u64, Vote)>,
     /// What it heard of the present round, and of later ones.
-    heard: BTreeMap<u64, Heard>,
+    heard: BTreeMap<u64, ReceivedVotes>,
     decided: Option<bool>,
     delivered: Index,
     /// Whose clients wait.

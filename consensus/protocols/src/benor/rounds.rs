@@ -24,7 +24,7 @@ pub(super) enum Phase {
 
 /// What this replica said in a round.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Said {
+pub(super) struct OwnVotes {
     pub(super) report: bool,
     /// None: it has not proposed yet. Some(None): it proposed nothing.
     pub(super) proposal: Option<Option<bool>>,
@@ -39,7 +39,7 @@ pub(super) enum Vote {
 
 /// What was said in a round, by whom.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Heard {
+pub(super) struct ReceivedVotes {
     reports: BTreeMap<NodeId, bool>,
     proposals: BTreeMap<NodeId, Option<bool>>,
 }
@@ -59,7 +59,7 @@ impl BenOr {
         (self.round, self.phase) = (round, Phase::Reporting);
         self.retry_at = self.now + self.options.retry;
         self.heard = self.heard.split_off(&round);
-        self.said.insert(round, Said { report: value, proposal: None });
+        self.said.insert(round, OwnVotes { report: value, proposal: None });
         if self.said.len() > SAID_MAX {
             self.said.pop_first();
         }
@@ -184,7 +184,7 @@ impl BenOr {
             _ if self.forgets(&record) => {}
             Record::Reported { round, value } => {
                 (self.round, self.phase) = (round, Phase::Reporting);
-                self.said.insert(round, Said { report: value, proposal: None });
+                self.said.insert(round, OwnVotes { report: value, proposal: None });
                 self.count(self.id, round, Vote::Report(value));
             }
             Record::Proposed { round, value } => {

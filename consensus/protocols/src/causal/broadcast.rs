@@ -21,13 +21,13 @@ use super::{Causal, Message, Record, joined};
 
 /// Casts that arrived before their dependencies.
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
+pub(super) struct PendingCasts {
     /// By origin and number.
     casts: BTreeMap<(NodeId, u64), Arc<Cast>>,
     bytes: usize,
 }
 
-impl Waiting {
+impl PendingCasts {
     /// Keeps a cast, if it is new and there is room.
     fn keep(&mut self, cast: Arc<Cast>, bytes_max: usize) {
         let bytes = bytes_of(&cast);
@@ -50,7 +50,7 @@ impl Waiting {
 impl Causal {
     /// Proposes a batch of this replica's clients.
     pub(super) fn propose(&mut self, batch: Batch, out: &mut Output<Self>) {
-        if let Err(reason) = self.standing() {
+        if let Err(reason) = self.check_membership() {
             return out.refuse(batch, reason);
         }
         if self.undelivered_bytes() > self.options.backlog_bytes_max {
@@ -61,7 +61,7 @@ impl Causal {
 
     /// Changes the membership.
     pub(super) fn reconfigure(&mut self, changes: &[Change], out: &mut Output<Self>) {
-        if let Err(reason) = self.standing() {
+        if let Err(reason) = self.check_membership() {
             return out.decline(reason);
         }
         // Includes accepted changes that are not delivered yet: otherwise a second change would undo the first.

@@ -95,7 +95,7 @@ impl Causal {
         };
         if saved.at().0 == peer.has.saved {
             // Two states at one position: one replica moves on with an empty cast, and takes a snapshot there.
-            if self.id < to && self.standing().is_ok() && saved.at() == self.log.last() {
+            if self.id < to && self.check_membership().is_ok() && saved.at() == self.log.last() {
                 self.cast(super::Body::Batch(synod_core::empty_batch()), out);
             }
             return out.want_snapshot();

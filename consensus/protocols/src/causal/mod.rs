@@ -54,7 +54,7 @@ use synod_core::{
 
 use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
-use broadcast::Waiting;
+use broadcast::PendingCasts;
 use clock::Clock;
 use compaction::Compaction;
 use entropy::{Holdings, Peer};
@@ -80,7 +80,7 @@ pub struct Causal {
     durable: Lsn,
     /// Own batches that wait until a cast is durable, to be broadcast together.
     proposed: Vec<Batch>,
-    waiting: Waiting,
+    waiting: PendingCasts,
     peers: BTreeMap<NodeId, Peer>,
     gossip_due: Time,
     /// Rounds of gossip without news.
@@ -136,7 +136,7 @@ impl Causal {
     }
 
     /// Whether this replica is a member, or why not.
-    fn standing(&self) -> Result<(), Refusal> {
+    fn check_membership(&self) -> Result<(), Refusal> {
         if self.delivered.members.contains(self.id) {
             Ok(())
         } else if self.delivered.members.removed.contains_key(&self.id) {

@@ -13,7 +13,7 @@ use synod_core::{Lsn, NodeId, Output};
 use super::compaction::{Compaction, saved};
 use super::log::{Entry, Log, Prefix};
 use super::membership::Membership;
-use super::{Causal, Peer, Record, Waiting};
+use super::{Causal, Peer, Record, PendingCasts};
 use crate::opening::Start;
 
 impl Causal {
@@ -52,7 +52,7 @@ impl Causal {
             delivered,
             durable: Lsn::ZERO,
             proposed: Vec::new(),
-            waiting: Waiting::default(),
+            waiting: PendingCasts::default(),
             peers,
             gossip_due: now + config.options.gossip / 8,
             quiet_rounds: 0,

@@ -8,7 +8,7 @@
 use synod_core::{Batch, Index, NodeId, Output, ReadId, Refusal, Time};
 
 use super::leader::{LeaderBased, Rule};
-use super::reads::{Asker, answer};
+use super::reads::{ReadOrigin, answer};
 
 /// The requests of clients at a replica of a protocol with a leader.
 pub(crate) trait Requests: LeaderBased {
@@ -68,19 +68,19 @@ pub(crate) trait Requests: LeaderBased {
         if reads.is_full() {
             return out.refuse_read(read, Refusal::Busy);
         }
-        reads.wait(Asker::Here(read), now);
+        reads.wait(ReadOrigin::Here(read), now);
     }
 
     /// A follower requests a read index; it repeats the request after a timeout.
     fn on_request_index(&mut self, node: NodeId, life: u64, number: u64) {
         let now = self.now();
         if self.leads() && !self.clients().reads.is_full() {
-            self.clients_mut().reads.wait(Asker::There { node, life, number }, now);
+            self.clients_mut().reads.wait(ReadOrigin::There { node, life, number }, now);
         }
     }
 
     /// On the leader: starts a round for the waiting reads, or answers them at once.
-    fn fence_reads(&mut self, out: &mut Output<Self>) {
+    fn request_read_barrier(&mut self, out: &mut Output<Self>) {
         let Some((_, leader)) = self.leader().filter(|_| self.leads()) else { return };
         if !self.clients().reads.is_waiting() || !self.knows_what_is_decided() {
             return;
@@ -113,7 +113,7 @@ pub(crate) trait Requests: LeaderBased {
         }
     }
 
-    fn answer_reads(&self, askers: Vec<Asker>, index: Index, out: &mut Output<Self>) {
+    fn answer_reads(&self, askers: Vec<ReadOrigin>, index: Index, out: &mut Output<Self>) {
         let term = self.term();
         answer(askers, index, out, |life, number| Self::telling_index(term, life, number, index));
     }

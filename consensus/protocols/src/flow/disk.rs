@@ -91,7 +91,7 @@ impl Disk {
 
     /// What was written counts only up to `index`: a snapshot has replaced the log, or a new ballot begins, for
     /// which values accepted in earlier ones do not count, even if they become durable only now.
-    pub(crate) fn begin_anew(&mut self, index: Index) {
+    pub(crate) fn reset_to(&mut self, index: Index) {
         self.waiting.clear();
         self.durable_index = index;
     }
@@ -126,7 +126,7 @@ mod tests {
     fn a_new_ballot_waits_for_its_own_records() {
         let mut disk = Disk::new(Index(0));
         disk.wrote(Lsn(3), Index(3), Time(0));
-        disk.begin_anew(Index(1));
+        disk.reset_to(Index(1));
         disk.wrote(Lsn(5), Index(3), Time(0));
         disk.synced(Lsn(3), Time(1));
         assert_eq!(disk.durable_index(), Index(1));

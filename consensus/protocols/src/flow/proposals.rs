@@ -16,10 +16,10 @@ use synod_core::{Batch, Command, NodeId, Output, Protocol, Refusal, Time};
 ///
 /// Invariant: terms never decrease from front to back, and neither do numbers within a term.
 pub(crate) struct Proposals<T> {
-    waiting: VecDeque<Proposed<T>>,
+    waiting: VecDeque<PendingProposal<T>>,
 }
 
-struct Proposed<T> {
+struct PendingProposal<T> {
     term: T,
     /// Its number, if it was forwarded to another replica.
     forwarded: Option<u64>,
@@ -41,7 +41,7 @@ impl<T> Default for Proposals<T> {
 impl<T: Copy + Ord> Proposals<T> {
     /// This replica, as leader of `term`, has appended a batch.
     pub(crate) fn appended(&mut self, term: T, batch: Batch, now: Time) {
-        self.waiting.push_back(Proposed {
+        self.waiting.push_back(PendingProposal {
             term,
             forwarded: None,
             batch,
@@ -54,7 +54,7 @@ impl<T: Copy + Ord> Proposals<T> {
     /// A batch was forwarded to the leader of `term`.
     pub(crate) fn forwarded(&mut self, term: T, number: u64, batch: Batch, now: Time) {
         let forwarded = Some(number);
-        self.waiting.push_back(Proposed {
+        self.waiting.push_back(PendingProposal {
             term,
             forwarded,
             batch,
@@ -73,7 +73,7 @@ impl<T: Copy + Ord> Proposals<T> {
     pub(crate) fn outlived<P: Protocol>(&mut self, term: T, out: &mut Output<P>) {
         while let Some(void) = self.waiting.pop_front_if(|proposed| proposed.term < term) {
             match void.may_be_covered {
-                true => out.lose_sight_of(void.batch),
+                true => out.report_unknown(void.batch),
                 false => out.refuse(void.batch, Refusal::LeaderChanged),
             }
         }
@@ -98,7 +98,7 @@ impl<T: Copy + Ord> Proposals<T> {
     /// contains the pending proposals. Those for that term may still follow it.
     pub(crate) fn covered<P: Protocol>(&mut self, term: T, out: &mut Output<P>) {
         while let Some(lost) = self.waiting.pop_front_if(|proposed| proposed.term < term) {
-            out.lose_sight_of(lost.batch);
+            out.report_unknown(lost.batch);
         }
         for proposed in self.waiting.iter_mut().filter(|proposed| proposed.term == term) {
             (proposed.is_unsettled, proposed.may_be_covered) = (true, true);
@@ -121,9 +121,9 @@ impl<T: Copy + Ord> Proposals<T> {
     /// Gives up unsettled proposals that have not been delivered for `patience`.
     pub(crate) fn give_up<P: Protocol>(&mut self, now: Time, patience: Duration, out: &mut Output<P>) {
         let is_lost =
-            |proposed: &mut Proposed<T>| proposed.is_unsettled && now.since(proposed.sent) >= patience;
+            |proposed: &mut PendingProposal<T>| proposed.is_unsettled && now.since(proposed.sent) >= patience;
         while let Some(lost) = self.waiting.pop_front_if(is_lost) {
-            out.lose_sight_of(lost.batch);
+            out.report_unknown(lost.batch);
         }
     }
 
@@ -146,7 +146,7 @@ impl<T: Copy + Ord> Proposals<T> {
     }
 }
 
-impl<T> Proposed<T> {
+impl<T> PendingProposal<T> {
     /// Whether these are its commands.
     fn is(&self, commands: &[Command]) -> bool {
         let first = |commands: &[Command]| commands.first().map(|command| command.id);
@@ -156,7 +156,7 @@ impl<T> Proposed<T> {
     /// It is certain that it will not be delivered any more.
     fn end<P: Protocol>(self, out: &mut Output<P>) {
         match self.is_unsettled {
-            true => out.lose_sight_of(self.batch),
+            true => out.report_unknown(self.batch),
             false => out.refuse(self.batch, Refusal::LeaderChanged),
         }
     }

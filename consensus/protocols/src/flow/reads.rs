@@ -3,7 +3,7 @@
 //!
 //! A leader groups reads into *rounds*: one round of heartbeats, answered by a quorum, confirms all reads that
 //! waited when it began (Ongaro's thesis, 6.4). A follower groups its reads into *requests* to the leader. The
-//! meaning of a fence is each protocol's own.
+//! meaning of a read barrier is each protocol's own.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,10 +17,10 @@ const ROUNDS_MAX: usize = 2;
 /// Reads that may wait for a round or a request; more are refused as busy, or left to ask again.
 const WAITING_MAX: usize = 1 << 18;
 
-/// The reads that wait for a fence. `L` identifies a leader: a request to one is void at another.
+/// The reads that wait for a read barrier. `L` identifies a leader: a request to one is void at another.
 pub(crate) struct Reads<L> {
     /// Not in a round or a request yet.
-    waiting: Vec<Asker>,
+    waiting: Vec<ReadOrigin>,
     /// Since when reads have waited without a leader.
     waiting_since: Time,
     /// A leader's rounds, oldest first.
@@ -32,7 +32,7 @@ pub(crate) struct Reads<L> {
 }
 
 /// The origin of a read.
-pub(crate) enum Asker {
+pub(crate) enum ReadOrigin {
     /// A client of this replica.
     Here(ReadId),
     /// A follower's request.
@@ -45,7 +45,7 @@ struct Round<L> {
     leader: L,
     /// The decided position when the round began.
     index: Index,
-    askers: Vec<Asker>,
+    askers: Vec<ReadOrigin>,
 }
 
 /// Reads for which the leader was asked.
@@ -74,15 +74,15 @@ impl<L: Copy + PartialEq> Reads<L> {
     /// This replica was elected: it will answer its own pending requests.
     pub(crate) fn lead(&mut self) {
         let reads = self.requests.drain(..).flat_map(|request| request.reads);
-        self.waiting.extend(reads.map(Asker::Here));
+        self.waiting.extend(reads.map(ReadOrigin::Here));
     }
 
     /// This replica has stepped down: its own reads will go to the next leader, and followers repeat theirs.
     pub(crate) fn stop_leading(&mut self, now: Time) {
         let unconfirmed = self.rounds.drain(..).flat_map(|round| round.askers);
-        let mut all: Vec<Asker> = unconfirmed.collect();
+        let mut all: Vec<ReadOrigin> = unconfirmed.collect();
         all.append(&mut self.waiting);
-        all.retain(|asker| matches!(asker, Asker::Here(_)));
+        all.retain(|asker| matches!(asker, ReadOrigin::Here(_)));
         self.waiting = all;
         self.waiting_since = now;
     }
@@ -98,7 +98,7 @@ impl<L: Copy + PartialEq> Reads<L> {
     }
 
     /// Adds a read.
-    pub(crate) fn wait(&mut self, asker: Asker, now: Time) {
+    pub(crate) fn wait(&mut self, asker: ReadOrigin, now: Time) {
         if self.waiting.is_empty() {
             self.waiting_since = now;
         }
@@ -106,7 +106,7 @@ impl<L: Copy + PartialEq> Reads<L> {
     }
 
     /// Removes the reads that wait for a round, to be answered without one.
-    pub(crate) fn take_waiting(&mut self) -> Vec<Asker> {
+    pub(crate) fn take_waiting(&mut self) -> Vec<ReadOrigin> {
         std::mem::take(&mut self.waiting)
     }
 
@@ -114,7 +114,7 @@ impl<L: Copy + PartialEq> Reads<L> {
     pub(crate) fn take_own(&mut self) -> Vec<ReadId> {
         self.lead();
         self.stop_leading(Time::ZERO);
-        self.take_waiting().into_iter().filter_map(Asker::here).collect()
+        self.take_waiting().into_iter().filter_map(ReadOrigin::here).collect()
     }
 
     /// Whether another round may begin.
@@ -135,7 +135,7 @@ impl<L: Copy + PartialEq> Reads<L> {
 
     /// Returns the oldest round, if `confirmed`, the latest that a quorum has answered, covers it. A round of
     /// another leader (the same replica in an earlier view) is started again instead.
-    pub(crate) fn next_confirmed(&mut self, confirmed: u64, leader: L) -> Option<(Vec<Asker>, Index)> {
+    pub(crate) fn next_confirmed(&mut self, confirmed: u64, leader: L) -> Option<(Vec<ReadOrigin>, Index)> {
         let is_over = |round: &mut Round<L>| round.number <= confirmed || round.leader != leader;
         while let Some(round) = self.rounds.pop_front_if(is_over) {
             if round.leader == leader {
@@ -152,7 +152,7 @@ impl<L: Copy + PartialEq> Reads<L> {
         let mut numbers = self.ask_again(leader, now, |request| request.leader != leader);
         if !self.waiting.is_empty() && self.requests.len() < ROUNDS_MAX {
             self.number += 1;
-            let reads = self.take_waiting().into_iter().filter_map(Asker::here).collect();
+            let reads = self.take_waiting().into_iter().filter_map(ReadOrigin::here).collect();
             self.requests.push_back(Request { number: self.number, reads, since: now, leader, sent: now });
             numbers.push(self.number);
         }
@@ -187,7 +187,7 @@ impl<L: Copy + PartialEq> Reads<L> {
             request.reads.into_iter().for_each(|read| out.refuse_read(read, Refusal::NoLeader));
         }
         if !self.waiting.is_empty() && now.since(self.waiting_since) >= patience {
-            let reads = self.waiting.drain(..).filter_map(Asker::here);
+            let reads = self.waiting.drain(..).filter_map(ReadOrigin::here);
             reads.for_each(|read| out.refuse_read(read, Refusal::NoLeader));
         }
     }
@@ -201,11 +201,11 @@ impl<L: Copy + PartialEq> Reads<L> {
     }
 }
 
-impl Asker {
+impl ReadOrigin {
     fn here(self) -> Option<ReadId> {
         match self {
-            Asker::Here(read) => Some(read),
-            Asker::There { .. } => None,
+            ReadOrigin::Here(read) => Some(read),
+            ReadOrigin::There { .. } => None,
         }
     }
 }
@@ -213,16 +213,16 @@ impl Asker {
 /// Answers reads with the read index `index`; `message` creates the reply to a follower, by the incarnation and
 /// number of its request.
 pub(crate) fn answer<P: Protocol>(
-    askers: Vec<Asker>,
+    askers: Vec<ReadOrigin>,
     index: Index,
     out: &mut Output<P>,
     message: impl Fn(u64, u64) -> P::Message,
 ) {
     for asker in askers {
         match asker {
-            Asker::Here(read) => out.serve(read, index),
+            ReadOrigin::Here(read) => out.serve(read, index),
             // A decision is a fact, not a promise.
-            Asker::There { node, life, number } => out.send_early(node, message(life, number)),
+            ReadOrigin::There { node, life, number } => out.send_early(node, message(life, number)),
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::flow::{
 };
 
 /// The state of a leader. Its peers include removed members for a while.
-pub(super) struct Leading {
+pub(super) struct LeaderState {
     leadership: Leadership<Progress>,
     pub(super) phase1: Phase1,
     /// The first slot without a proposal in this ballot.
@@ -42,18 +42,18 @@ pub(super) struct Leading {
     pub(super) await_seal: BTreeSet<NodeId>,
 }
 
-extends!(Leading, leadership: Leadership<Progress>);
+extends!(LeaderState, leadership: Leadership<Progress>);
 
 /// A peer's progress, as in its reply to a heartbeat.
-pub(super) struct Held {
+pub(super) struct PeerProgress {
     pub(super) received: Index,
     pub(super) durable: Index,
     pub(super) knows: Index,
 }
 
-impl Leading {
-    pub(super) fn new(phase1: Phase1, next: Index, heartbeat_due: Time) -> Leading {
-        Leading {
+impl LeaderState {
+    pub(super) fn new(phase1: Phase1, next: Index, heartbeat_due: Time) -> LeaderState {
+        LeaderState {
             leadership: Leadership::new(next, heartbeat_due),
             phase1,
             next,
@@ -129,7 +129,7 @@ impl MultiPaxos {
         let Part::Scout(mut phase1) = std::mem::replace(&mut self.part, Part::Follower) else { return };
         assert_eq!(self.promised.node, self.id, "a replica leads in ballots of its own");
         phase1.found = phase1.found.split_off(&self.decided.next());
-        let mut leading = Leading::new(phase1, self.decided.next(), self.now + self.options.heartbeat);
+        let mut leading = LeaderState::new(phase1, self.decided.next(), self.now + self.options.heartbeat);
         self.keep_what_was_found(&mut leading);
         if !self.slots.members().is_voter(self.id) {
             leading.handing = Some(self.decided);
@@ -259,7 +259,7 @@ impl MultiPaxos {
             if peer.next.is_some() && peer.told < decided {
                 peer.told = decided;
                 // A decision is a fact, and the next Accept repeats it: the client comes first.
-                out.send_at_leisure(id, Message::Decided { ballot, upto: decided });
+                out.send_low_priority(id, Message::Decided { ballot, upto: decided });
             }
         }
         if let Part::Leader(leading) = &mut self.part {
@@ -323,7 +323,7 @@ impl MultiPaxos {
         ballot: Ballot,
         round: u64,
         sent: Time,
-        held: Held,
+        held: PeerProgress,
         out: &mut Output<Self>,
     ) {
         let now = self.now;

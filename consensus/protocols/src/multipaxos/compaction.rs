@@ -15,28 +15,28 @@ use crate::opening::Installed;
 
 /// The end of a snapshot.
 #[derive(Clone)]
-pub(crate) struct Covered {
+pub(crate) struct SnapshotBoundary {
     /// The last slot that it covers.
     pub(super) at: Index,
     /// The configuration after that slot.
     pub(super) members: Arc<Members>,
 }
 
-impl SnapshotEnd for Covered {
+impl SnapshotEnd for SnapshotBoundary {
     fn at(&self) -> Index {
         self.at
     }
 }
 
 impl Compacting for MultiPaxos {
-    type End = Covered;
+    type End = SnapshotBoundary;
 
     compacts!(decided, slots);
 
-    fn covered(&self, at: Index) -> Option<Covered> {
+    fn covered(&self, at: Index) -> Option<SnapshotBoundary> {
         let is_known = (self.slots.base()..=self.decided).contains(&at);
         let members = self.slots.configurations().at(self.position_of_members(at));
-        is_known.then(|| Covered { at, members: members.clone() })
+        is_known.then(|| SnapshotBoundary { at, members: members.clone() })
     }
 }
 
@@ -71,7 +71,7 @@ impl MultiPaxos {
         if at > self.delivered {
             self.delivered = at;
             self.clients.proposals.covered(self.promised, out);
-            self.snapshots.install(at, Some(Covered { at, members }));
+            self.snapshots.install(at, Some(SnapshotBoundary { at, members }));
             out.restore(snapshot);
         }
         self.learn(out);
@@ -85,13 +85,17 @@ impl MultiPaxos {
     }
 
     /// The position before the first slot in memory.
-    pub(super) fn log_base(&self) -> Covered {
+    pub(super) fn log_base(&self) -> SnapshotBoundary {
         let at = self.slots.base();
-        Covered { at, members: self.slots.configurations().at(at).clone() }
+        SnapshotBoundary { at, members: self.slots.configurations().at(at).clone() }
     }
 
     /// Appends the records that rebuild this replica above that slot.
-    pub(super) fn write_above(&self, Covered { at, members }: Covered, records: &mut Vec<Record>) {
+    pub(super) fn write_above(
+        &self,
+        SnapshotBoundary { at, members }: SnapshotBoundary,
+        records: &mut Vec<Record>,
+    ) {
         records.push(Record::Life(self.clients.life.number));
         records.push(Record::Promised(self.promised));
         if at > Index::ZERO {

@@ -8,7 +8,7 @@ impl MultiPaxos {
     /// The role, and the highest promised ballot. A learner counts as a follower, which avoids a look at the
     /// members.
     #[must_use]
-    pub fn standing(&self) -> (Role, Ballot) {
+    pub fn role_and_term(&self) -> (Role, Ballot) {
         let role = match &self.part {
             Part::Leader(_) => Role::Leader,
             Part::Scout(_) => Role::Candidate,

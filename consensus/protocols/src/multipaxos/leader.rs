@@ -10,7 +10,7 @@
 
 use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time};
 
-use super::compaction::Covered;
+use super::compaction::SnapshotBoundary;
 use super::message::{Ballot, Message, Value};
 use super::progress::Progress;
 use super::{MultiPaxos, Options, Part};
@@ -113,7 +113,7 @@ impl Requests for MultiPaxos {
 }
 
 impl InstallsSnapshots for MultiPaxos {
-    fn installing(ballot: Ballot, Covered { at, members }: &Covered) -> Message {
+    fn installing(ballot: Ballot, SnapshotBoundary { at, members }: &SnapshotBoundary) -> Message {
         Message::Install { ballot, at: *at, members: members.clone() }
     }
 }

@@ -74,8 +74,8 @@ use crate::flow::{
 };
 use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
-use commander::Leading;
-use compaction::Covered;
+use commander::LeaderState;
+use compaction::SnapshotBoundary;
 pub use message::{Ballot, Message, Purpose, Pvalue, Range, Record, Value};
 pub use mutants::Mutant;
 pub use options::Options;
@@ -128,7 +128,7 @@ pub struct MultiPaxos {
     knows: Index,
 
     clients: Clients<Ballot, NodeId>,
-    snapshots: Snapshots<Covered>,
+    snapshots: Snapshots<SnapshotBoundary>,
 }
 
 /// The role of a replica in addition to acceptor and learner, with that role's state.
@@ -139,7 +139,7 @@ enum Part {
     /// Phase 1.
     Scout(Phase1),
     /// Phase 2.
-    Leader(Box<Leading>),
+    Leader(Box<LeaderState>),
 }
 
 impl Protocol for MultiPaxos {
@@ -158,7 +158,7 @@ impl Protocol for MultiPaxos {
     }
 
     fn status(&self) -> Status {
-        let (role, ballot) = self.standing();
+        let (role, ballot) = self.role_and_term();
         self.status_as(role, ballot.round)
     }
 }
@@ -174,7 +174,7 @@ impl MultiPaxos {
             self.settle_old_proposals(out);
             self.propose_what_waits(out);
             self.settle_change();
-            self.fence_reads(out);
+            self.request_read_barrier(out);
             self.replicate(out);
             self.continue_transfer(out);
             self.leave_if_removed(out);
@@ -218,7 +218,7 @@ impl MultiPaxos {
                 self.on_heartbeat(from, ballot, Heartbeat { decided, round, sent }, out);
             }
             Message::HeartbeatAck { ballot, round, sent, received, durable, knows } => {
-                let held = commander::Held { received, durable, knows };
+                let held = commander::PeerProgress { received, durable, knows };
                 self.on_heartbeat_ack(from, ballot, round, sent, held, out);
             }
             Message::Decided { ballot, upto } => self.on_decided(from, ballot, upto, out),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use synod_core::{Index, Members, NodeId, Output, Time, empty_batch};
 
-use super::commander::Leading;
+use super::commander::LeaderState;
 use super::message::{Ballot, Message, Pvalue, Range, Record, Value};
 use super::{MultiPaxos, Options, Part};
 use crate::flow::{LeaderBased as _, Requests as _};
@@ -83,7 +83,7 @@ impl MultiPaxos {
         }
         self.promised = ballot;
         (self.leader, self.prefix, self.told) = (None, self.decided, Index::ZERO);
-        self.disk.begin_anew(self.decided);
+        self.disk.reset_to(self.decided);
     }
 
     /// A Prepare waits for that record.
@@ -126,7 +126,7 @@ impl Options {
 /// Rules of phase 2.
 impl MultiPaxos {
     /// A new leader proposes again what it found in phase 1.
-    pub(super) fn keep_what_was_found(&self, leading: &mut Leading) {
+    pub(super) fn keep_what_was_found(&self, leading: &mut LeaderState) {
         if self.has(Mutant::LeavesGaps)
             && let Some((last, _)) = leading.phase1.found.pop_last()
         {
@@ -147,7 +147,7 @@ impl MultiPaxos {
     }
 
     /// Nothing is proposed after a configuration before that is decided.
-    pub(super) fn is_barred(&self, leading: &Leading) -> bool {
+    pub(super) fn is_barred(&self, leading: &LeaderState) -> bool {
         leading.barrier > self.decided && !self.has(Mutant::NoBarrier)
     }
 
@@ -162,7 +162,7 @@ impl MultiPaxos {
     }
 
     /// A slot is decided by the configuration in force there.
-    pub(super) fn deciders<'a>(&'a self, leading: &'a Leading) -> &'a Members {
+    pub(super) fn deciders<'a>(&'a self, leading: &'a LeaderState) -> &'a Members {
         leading.began_with.as_ref().unwrap_or(self.slots.members())
     }
 
@@ -178,7 +178,7 @@ impl MultiPaxos {
     /// Values accepted in earlier ballots do not count for this one, even if they become durable only now.
     pub(super) fn forget_writes(&mut self) {
         if !self.has(Mutant::CountsOldWrites) {
-            self.disk.begin_anew(self.decided);
+            self.disk.reset_to(self.decided);
         }
     }
 

@@ -22,14 +22,14 @@ use crate::flow::{Clients, Compacting as _, Disk, Snapshots};
 use crate::opening::{Life, Start};
 
 /// The state restored from the records.
-struct Restored {
+struct RecoveredState {
     promised: Ballot,
     slots: Slots,
     decided: Index,
     life: u64,
 }
 
-impl Restored {
+impl RecoveredState {
     /// Applied slots were decided, even without a record of it. Returns the last one.
     fn decide_applied(&mut self, applied: Index) -> Index {
         let mut decided = self.decided;
@@ -75,7 +75,7 @@ impl Restored {
 impl MultiPaxos {
     pub(super) fn recover(start: Start<Self>, out: &mut Output<Self>) -> MultiPaxos {
         let Start { config, now, state, .. } = start;
-        let mut found = Restored {
+        let mut found = RecoveredState {
             promised: Ballot::default(),
             slots: Slots::new(Index::ZERO, Arc::new(config.members.clone())),
             decided: Index::ZERO,
@@ -83,7 +83,7 @@ impl MultiPaxos {
         };
         start.records.into_iter().for_each(|record| found.replay(record));
         let decided = found.decide_applied(start.applied);
-        let Restored { promised, slots, decided: recorded, life } = found;
+        let RecoveredState { promised, slots, decided: recorded, life } = found;
         let promised = config.options.remembered(promised);
         let (life, rng) = Life::begin(life, config, out, Record::Life);
         let mut paxos = MultiPaxos {

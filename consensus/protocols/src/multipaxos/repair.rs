@@ -5,7 +5,7 @@ use synod_core::outline::{Base, Entry, Epoch, Fact, Layout, Outline};
 use synod_core::repair::{Holdings, Inference, PeerPromises, Repairable, Rules, Terms};
 use synod_core::{NodeId, Wire};
 
-use super::{Ballot, Covered, Message, MultiPaxos, Pvalue, Record};
+use super::{Ballot, Message, MultiPaxos, Pvalue, Record, SnapshotBoundary};
 use crate::flow::LeaderBased as _;
 
 pub(super) const REPAIR: Repairable<MultiPaxos> = Repairable {
@@ -19,7 +19,7 @@ pub(super) const REPAIR: Repairable<MultiPaxos> = Repairable {
         members: members.unwrap_or_default(),
     },
     installed: |message| match message {
-        Message::Install { at, members, .. } => Some(base(Covered { at, members })),
+        Message::Install { at, members, .. } => Some(base(SnapshotBoundary { at, members })),
         _ => None,
     },
 };
@@ -32,7 +32,7 @@ fn epoch(Ballot { round, node }: Ballot) -> Epoch {
     Epoch { number: round, node }
 }
 
-fn base(Covered { at, members }: Covered) -> Base {
+fn base(SnapshotBoundary { at, members }: SnapshotBoundary) -> Base {
     Base { at, epoch: Epoch::default(), members: Some(members) }
 }
 
@@ -40,7 +40,7 @@ fn fact(record: &Record, _: &Bytes) -> Fact {
     match record.clone() {
         Record::Life(life) => Fact::Life(life),
         Record::Promised(ballot) => Fact::Promises(ballot.to_bytes()),
-        Record::Base { at, members } => Fact::Base(base(Covered { at, members })),
+        Record::Base { at, members } => Fact::Base(base(SnapshotBoundary { at, members })),
         Record::Accepted(Pvalue { at, ballot, value }) => {
             Fact::Entry(Entry { at, epoch: epoch(ballot), value })
         }

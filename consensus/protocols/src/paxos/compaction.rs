@@ -16,14 +16,14 @@ use crate::opening::Installed;
 
 /// The end of a snapshot.
 #[derive(Clone)]
-pub(crate) struct Covered {
+pub(crate) struct SnapshotBoundary {
     /// The last slot that it covers.
     at: Index,
     /// The configurations from there on.
     configurations: Configurations,
 }
 
-impl SnapshotEnd for Covered {
+impl SnapshotEnd for SnapshotBoundary {
     fn at(&self) -> Index {
         self.at
     }
@@ -37,13 +37,13 @@ pub(super) struct Compaction {
 }
 
 impl Compacting for Paxos {
-    type End = Covered;
+    type End = SnapshotBoundary;
 
     compacts!(decided, slots, settings);
 
-    fn covered(&self, at: Index) -> Option<Covered> {
+    fn covered(&self, at: Index) -> Option<SnapshotBoundary> {
         let configurations = self.settings.as_of(at).filter(|_| at <= self.decided)?;
-        Some(Covered { at, configurations: self.to_snapshot(configurations) })
+        Some(SnapshotBoundary { at, configurations: self.to_snapshot(configurations) })
     }
 }
 
@@ -53,7 +53,7 @@ impl Paxos {
     pub(super) fn send_snapshot(&mut self, to: NodeId, out: &mut Output<Self>) {
         let (now, patience) = (self.now, self.options.patience * 10);
         match self.snapshots.saved() {
-            Some(Covered { at, configurations }) if *at >= self.slots.base() => {
+            Some(SnapshotBoundary { at, configurations }) if *at >= self.slots.base() => {
                 // While a transfer to it is in progress, a second one is dropped.
                 out.send_snapshot(
                     to,
@@ -81,7 +81,7 @@ impl Paxos {
         {
             return;
         }
-        // The fate of this replica's proposals in the covered slots is unknown: they must not be proposed in
+        // The outcome of this replica's proposals in the covered slots is unknown: they must not be proposed in
         // other slots.
         self.give_up_through(at);
         self.slots.drop_through(at);
@@ -119,7 +119,7 @@ impl Paxos {
     }
 
     /// Appends the records that rebuild this replica above a snapshot with that end.
-    pub(super) fn write_above(&self, end: Covered, records: &mut Vec<Record>) {
+    pub(super) fn write_above(&self, end: SnapshotBoundary, records: &mut Vec<Record>) {
         self.write_above_slot(end.at, records);
     }
 

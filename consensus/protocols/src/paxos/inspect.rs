@@ -7,7 +7,7 @@ use super::{Ballot, Paxos, Proposal};
 impl Paxos {
     /// The role, and the highest round that it has started.
     #[must_use]
-    pub fn standing(&self) -> (Role, u64) {
+    pub fn role_and_term(&self) -> (Role, u64) {
         (Role::Proposer, self.top_round)
     }
 

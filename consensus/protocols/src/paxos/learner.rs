@@ -17,7 +17,7 @@ use super::message::{Ballot, Message, Record, Value};
 use super::{ALPHA, Paxos};
 
 /// The progress of this learner and of the others.
-pub(super) struct Learning {
+pub(super) struct LearnerState {
     /// The last reported position of each replica, and the time of its last message.
     peers: BTreeMap<NodeId, PeerState>,
     /// Chosen slots without a record: written with the next record, or after a while.
@@ -48,9 +48,9 @@ const STALLS_MAX: u32 = 4;
 /// The number of chosen slots that wait for another record.
 const UNRECORDED_MAX: usize = 256;
 
-impl Learning {
-    pub(super) fn new(now: Time) -> Learning {
-        Learning {
+impl LearnerState {
+    pub(super) fn new(now: Time) -> LearnerState {
+        LearnerState {
             peers: BTreeMap::new(),
             unrecorded: Vec::new(),
             is_learned: false,
@@ -186,13 +186,13 @@ impl Paxos {
     }
 
     /// Requests missing values from a replica, unless a request was just sent.
-    fn ask(&mut self, whom: NodeId, out: &mut Output<Self>) {
+    fn ask(&mut self, peer: NodeId, out: &mut Output<Self>) {
         if self.learning.asked.is_some_and(|(_, at)| self.now.since(at) < self.options.retry) {
             return;
         }
-        self.learning.asked = Some((whom, self.now));
+        self.learning.asked = Some((peer, self.now));
         // A question promises nothing.
-        out.send_early(whom, Message::Learn { after: self.decided });
+        out.send_early(peer, Message::Learn { after: self.decided });
     }
 
     /// A lagging replica requests values.
@@ -239,7 +239,7 @@ impl Paxos {
             self.learn(slot, value, out);
             slot = slot.next();
         }
-        if self.decided > before && self.learning.asked.is_some_and(|(whom, _)| whom == from) {
+        if self.decided > before && self.learning.asked.is_some_and(|(peer, _)| peer == from) {
             self.learning.asked = None;
             if decided > self.decided {
                 self.ask(from, out);
@@ -293,9 +293,9 @@ impl Paxos {
             .map(|(id, _)| *id)
             .collect();
         if !ahead.is_empty() {
-            let whom = ahead[self.rng.below(ahead.len() as u64) as usize];
+            let peer = ahead[self.rng.below(ahead.len() as u64) as usize];
             self.learning.asked = None;
-            self.ask(whom, out);
+            self.ask(peer, out);
         }
         let first = decided.next().max(self.floor().next());
         let last = if self.is_changing() { Index(u64::MAX) } else { self.slots.last() };
@@ -307,7 +307,7 @@ impl Paxos {
         }
     }
 
-    /// Refuses reads after a timeout, because they get no fence without a majority.
+    /// Refuses reads after a timeout, because they get no read barrier without a majority.
     fn refuse_old_reads(&mut self, out: &mut Output<Self>) {
         let patience = self.read_patience();
         if self.now.since(Time::ZERO) < patience {

@@ -26,7 +26,7 @@
 //! - *Several slots at a time.* A proposer may have values in several slots of the window of [`ALPHA`] slots
 //!   after the last decided one, each in the first slot without another known proposer.
 //! - *No value twice.* A value that was proposed in a slot stays there until the slot is decided (`proposer`).
-//! - *Reads* use phase 1 of a slot that began after them as a fence: if a majority has accepted nothing there,
+//! - *Reads* use phase 1 of a slot that began after them as a read barrier: if a majority has accepted nothing there,
 //!   no value was chosen, so everything acknowledged before is in earlier slots. The slot is then filled, with
 //!   a batch if one waits, otherwise with a no-op.
 //! - *The disk is a member of the quorum.* Requests are sent while the own acceptor writes; it counts once its
@@ -58,8 +58,8 @@ use crate::flow::{Compacting as _, Snapshots, checkpoints_ahead};
 use crate::opening::{Life, opens, steps};
 pub use crate::options::OptionsError;
 use acceptor::Votes;
-use compaction::{Compaction, Covered};
-use learner::Learning;
+use compaction::{Compaction, SnapshotBoundary};
+use learner::LearnerState;
 pub use membership::ALPHA;
 use membership::{PendingChange, Settings};
 use message::NUMBER_MAX;
@@ -100,8 +100,8 @@ pub struct Paxos {
     queue: Queue,
     change: Option<PendingChange>,
 
-    learning: Learning,
-    snapshots: Snapshots<Covered>,
+    learning: LearnerState,
+    snapshots: Snapshots<SnapshotBoundary>,
     compaction: Compaction,
 }
 
@@ -214,7 +214,7 @@ impl Paxos {
     fn read(&mut self, read: ReadId, out: &mut Output<Self>) {
         if !self.takes_part() {
             out.refuse_read(read, self.outsider());
-        } else if self.needs_fence() {
+        } else if self.needs_barrier() {
             self.queue.reads.push((read, self.now));
         } else {
             out.serve(read, self.delivered);

@@ -190,7 +190,7 @@ impl Paxos {
 /// Rules of reads.
 impl Paxos {
     /// A read needs a fence.
-    pub(super) fn needs_fence(&self) -> bool {
+    pub(super) fn needs_barrier(&self) -> bool {
         !self.has(Mutant::ReadWithoutFence)
     }
 
@@ -205,7 +205,7 @@ impl Paxos {
     }
 
     /// A slot is a fence only if no value had been accepted there.
-    pub(super) fn is_fence(&self, accepted: Option<&Proposal>) -> bool {
+    pub(super) fn is_barrier(&self, accepted: Option<&Proposal>) -> bool {
         accepted.is_none() || self.has(Mutant::ReadIgnoresAccepted)
     }
 }

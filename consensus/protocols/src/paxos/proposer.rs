@@ -72,7 +72,7 @@ pub(super) enum Phase {
 pub(super) struct Queue {
     batches: VecDeque<Batch>,
     bytes: usize,
-    /// Reads without a fence, and since when they wait.
+    /// Reads without a read barrier, and since when they wait.
     pub(super) reads: Vec<(ReadId, Time)>,
 }
 
@@ -269,7 +269,7 @@ impl Paxos {
         let best = self.to_propose(best);
         // No value had been accepted by a majority that promised after the reads began: so none was chosen here
         // before, and everything acknowledged by then is in earlier slots.
-        if self.is_fence(best.as_ref()) {
+        if self.is_barrier(best.as_ref()) {
             for (read, _) in reads {
                 out.serve(read, slot.previous());
             }
@@ -413,7 +413,7 @@ impl Paxos {
         }
     }
 
-    /// A snapshot covers these slots: the fate of this replica's proposals there is unknown, so bound values
+    /// A snapshot covers these slots: the outcome of this replica's proposals there is unknown, so bound values
     /// are dropped, and their clients time out.
     pub(super) fn give_up_through(&mut self, at: Index) {
         while let Some(entry) = self.attempts.first_entry() {

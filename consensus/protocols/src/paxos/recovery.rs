@@ -17,7 +17,7 @@ use synod_core::{Index, Lsn, Output};
 
 use super::acceptor::Votes;
 use super::compaction::Compaction;
-use super::learner::Learning;
+use super::learner::LearnerState;
 use super::membership::Settings;
 use super::message::Proposal;
 use super::proposer::Queue;
@@ -27,7 +27,7 @@ use crate::flow::{Compacting as _, Snapshots};
 use crate::opening::{Life, Start};
 
 /// The state restored from the records.
-struct Restored {
+struct RecoveredState {
     state: Index,
     floor: Index,
     slots: Slots,
@@ -35,7 +35,7 @@ struct Restored {
     life: u64,
 }
 
-impl Restored {
+impl RecoveredState {
     fn replay(&mut self, record: Record) {
         let above = self.slots.base();
         match record {
@@ -69,7 +69,7 @@ impl Restored {
     }
 }
 
-impl Restored {
+impl RecoveredState {
     /// Applied values were chosen. Without a record of the choice, it is the last accepted value: any other
     /// value is recorded before it is applied.
     fn choose_applied(&mut self, applied: Index) {
@@ -84,7 +84,7 @@ impl Restored {
 impl Paxos {
     pub(super) fn recover(start: Start<Self>, out: &mut Output<Self>) -> Paxos {
         let Start { config, now, state, .. } = start;
-        let mut found = Restored {
+        let mut found = RecoveredState {
             state,
             floor: Index::ZERO,
             slots: Slots::new(Index::ZERO),
@@ -111,7 +111,7 @@ impl Paxos {
             attempts: BTreeMap::new(),
             queue: Queue::default(),
             change: None,
-            learning: Learning::new(now),
+            learning: LearnerState::new(now),
             snapshots: Snapshots::new(state),
             compaction: Compaction::default(),
         };

@@ -13,7 +13,7 @@ use std::time::Duration;
 use synod_core::{Index, NodeId, Output, Peer, Time};
 
 use super::keys::Digest;
-use super::liveness::Watched;
+use super::liveness::TimerSubject;
 use super::message::{Content, Message, Progress, Proposal, Record, View};
 use super::{Pbft, Phase};
 
@@ -52,9 +52,9 @@ pub(super) struct CatchUp {
     dropped_end: Index,
     /// This replica's position at the last heartbeat.
     was_at: Index,
-    asked: Asked,
+    asked: CatchUpRequest,
     /// The request or position whose progress is being timed.
-    pub(super) watched: Option<Watched>,
+    pub(super) watched: Option<TimerSubject>,
 }
 
 #[derive(Debug, Default)]
@@ -66,7 +66,7 @@ struct PeerState {
 /// The last request for decisions. Each repetition costs a full reply, which on a slow link delays the next one
 /// further, so the wait adapts as TCP's does (Karn's algorithm).
 #[derive(Debug, Default)]
-struct Asked {
+struct CatchUpRequest {
     at: Time,
     /// The wait before it is repeated.
     patience: Duration,
@@ -209,7 +209,7 @@ impl Pbft {
         if self.state < head {
             self.fetch(self.state.next(), Content::Snapshot, out);
         } else if !self.lags() {
-            self.catch_up.asked = Asked::default();
+            self.catch_up.asked = CatchUpRequest::default();
         } else if head == self.catch_up.was_at {
             self.fetch_again(out);
         }
@@ -217,21 +217,21 @@ impl Pbft {
     }
 
     fn fetch_again(&mut self, out: &mut Output<Self>) {
-        let Asked { at, patience, .. } = self.catch_up.asked;
+        let CatchUpRequest { at, patience, .. } = self.catch_up.asked;
         if self.now.since(at) >= patience {
             let patience = (patience * 2).clamp(self.options.heartbeat, self.options.view_timeout / 2);
-            self.catch_up.asked = Asked { at: self.now, patience, is_repeated: true };
+            self.catch_up.asked = CatchUpRequest { at: self.now, patience, is_repeated: true };
             self.fetch(self.first_unknown(), Content::Proposals, out);
         }
     }
 
     /// A reply has arrived: requests the decisions after it.
     fn fetch_next(&mut self, from: Index, out: &mut Output<Self>) {
-        let Asked { at, mut patience, is_repeated } = self.catch_up.asked;
+        let CatchUpRequest { at, mut patience, is_repeated } = self.catch_up.asked;
         if !is_repeated {
             patience = (self.now.since(at) * 2).min(self.options.view_timeout / 2);
         }
-        self.catch_up.asked = Asked { at: self.now, patience, is_repeated: false };
+        self.catch_up.asked = CatchUpRequest { at: self.now, patience, is_repeated: false };
         self.fetch(from, Content::Proposals, out);
     }
 

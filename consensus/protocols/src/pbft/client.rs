@@ -4,7 +4,7 @@
 //! executed in time it is sent to all replicas, which forward it to the primary and start a timer. A replica
 //! trusts its own execution, so replicas send one another no replies.
 //!
-//! A read uses a fence: a request, possibly empty, that is created after the read began. Once it is executed,
+//! A read uses a read barrier: a request, possibly empty, that is created after the read began. Once it is executed,
 //! everything decided before the read has been, too.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -22,12 +22,12 @@ const BOUND_MAX: usize = 16;
 
 /// The requests of this replica's own clients.
 #[derive(Debug, Default)]
-pub(super) struct Own {
+pub(super) struct LocalRequests {
     /// Batches that wait to become a request.
     queue: VecDeque<Batch>,
     queue_bytes: usize,
     queued_since: Time,
-    /// Reads without a fence.
+    /// Reads without a read barrier.
     reads: Vec<ReadId>,
     /// The number of requests in this incarnation.
     made: u64,
@@ -37,19 +37,19 @@ pub(super) struct Own {
 #[derive(Debug)]
 struct Outstanding {
     request: Arc<Request>,
-    /// The reads that it fences.
+    /// The reads that it is the barrier of.
     reads: Vec<ReadId>,
     made: Time,
     sent: Time,
 }
 
-impl Own {
-    /// Adds a read, which the next request will fence.
+impl LocalRequests {
+    /// Adds a read, whose barrier is the next request.
     pub(super) fn read(&mut self, read: ReadId) {
         self.reads.push(read);
     }
 
-    /// A request was executed: returns the reads that it fenced.
+    /// A request was executed: returns the reads that waited for it.
     pub(super) fn executed(&mut self, number: u64) -> Vec<ReadId> {
         self.outstanding.remove(&number).map(|it| it.reads).unwrap_or_default()
     }
@@ -96,7 +96,7 @@ impl Pbft {
     }
 
     /// The primary wants this ordered in its own view or not at all: it keeps the time of leases for all, and
-    /// its decisions hold only in its view. No later primary may assign it a sequence number, and it fences no
+    /// its decisions hold only in its view. No later primary may assign it a sequence number, and it is the barrier of no
     /// reads, so nothing is lost if it is dropped with the view.
     pub(super) fn propose_as_primary(&mut self, batch: Batch, out: &mut Output<Self>) {
         if !self.is_primary() {
@@ -199,7 +199,7 @@ impl Pbft {
     }
 
     /// Handles requests that were executed within an adopted snapshot: their results are unknown here, but
-    /// their fences hold. Not for a replica that was primary until now: its lease state ended with that, and
+    /// their read barriers hold. Not for a replica that was primary until now: its lease state ended with that, and
     /// its reads may depend on it.
     pub(super) fn settle_own(&mut self, at: Index, was_primary: bool, out: &mut Output<Self>) {
         for number in self.own.numbers() {

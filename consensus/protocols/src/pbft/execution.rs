@@ -46,7 +46,7 @@ impl Pbft {
         for request in &proposal.requests {
             self.pool.remove(request.name());
             if request.origin == self.id {
-                self.serve_fenced(at, request.number, proposal, out);
+                self.serve_reads_after(at, request.number, proposal, out);
             }
         }
         // The view makes progress: reset the timeout.
@@ -59,7 +59,7 @@ impl Pbft {
 
     /// Serves the reads behind an executed request. A primary that learned of it in another way than through
     /// its own view's commits may have been replaced, and must not keep its local state (leases).
-    fn serve_fenced(&mut self, at: Index, number: u64, proposal: &Proposal, out: &mut Output<Self>) {
+    fn serve_reads_after(&mut self, at: Index, number: u64, proposal: &Proposal, out: &mut Output<Self>) {
         let reads = self.own.executed(number);
         if reads.is_empty() {
             return;

@@ -7,7 +7,7 @@ use super::{Digest, Pbft, View};
 impl Pbft {
     /// Role and view.
     #[must_use]
-    pub fn standing(&self) -> (Role, View) {
+    pub fn role_and_term(&self) -> (Role, View) {
         (if self.is_primary() { Role::Primary } else { Role::Backup }, self.view)
     }
 

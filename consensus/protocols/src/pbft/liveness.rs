@@ -14,7 +14,7 @@ use super::{Pbft, Phase};
 
 /// What is being timed; the timer restarts when it changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Watched {
+pub(super) enum TimerSubject {
     /// The request with this number in the pool.
     Request(u64),
     /// The next sequence number, after this many executed ones.
@@ -32,9 +32,9 @@ impl Pbft {
         let head = self.head.point.at;
         let open = self.slots.range(head.next()..).any(|(_, slot)| slot.accepted_in(self.view).is_some())
             || self.selection.range(head.next()..).next().is_some();
-        let request = self.pool.oldest().map(Watched::Request);
-        let watched = request.or_else(|| open.then_some(Watched::Slot(head.0)));
-        let watched = watched.map(|it| if self.lags() { Watched::Behind(head.0) } else { it });
+        let request = self.pool.oldest().map(TimerSubject::Request);
+        let watched = request.or_else(|| open.then_some(TimerSubject::Slot(head.0)));
+        let watched = watched.map(|it| if self.lags() { TimerSubject::Behind(head.0) } else { it });
         if watched.is_none() {
             (self.catch_up.watched, self.view_due) = (None, None);
         } else if watched != self.catch_up.watched {

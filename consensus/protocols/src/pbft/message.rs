@@ -38,7 +38,7 @@ pub struct Request {
     pub number: u64,
     /// The only view in which a primary may order it: for requests that its origin makes as the primary.
     pub only_in: Option<View>,
-    /// The commands; empty for a fence.
+    /// The commands; empty for a read barrier.
     pub batch: Batch,
     /// The origin's signature.
     pub signature: Signature,

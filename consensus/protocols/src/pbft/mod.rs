@@ -41,7 +41,7 @@
 //! - *Decisions are facts.* A lagging replica believes f + 1 others that report the same decision: one of them
 //!   is correct. A quorum of commits convinces in every view and phase.
 //! - *A primary that wants to be replaced* is replaced at once, which harms no other replica.
-//! - *Reads* are ordered like requests, as fences without commands; the paper's read-only optimisation is left
+//! - *Reads* are ordered like requests, as read barriers without commands; the paper's read-only optimisation is left
 //!   out.
 //! - *Members* do not change: all would need a new replica's key, which the paper does not cover.
 //!
@@ -80,7 +80,7 @@ use synod_core::{
 use crate::opening::{Life, opens};
 pub use crate::options::OptionsError;
 use catch_up::CatchUp;
-use client::Own;
+use client::LocalRequests;
 pub use dedup::Executed;
 pub use keys::{Digest, KeyError, Keys, Mac, Signature, Subject, digest};
 pub use message::{
@@ -144,7 +144,7 @@ pub struct Pbft {
     snapshots: Snapshots,
 
     pool: Pool,
-    own: Own,
+    own: LocalRequests,
     catch_up: CatchUp,
 
     /// When this replica leaves the view without progress.

@@ -10,7 +10,7 @@ use synod_core::{Index, NodeId, Output};
 use super::keys::Digest;
 use super::message::{Message, Record, Request, View};
 use super::selection::Rules;
-use super::slot::{Slot, Word};
+use super::slot::{Slot, VoteKind};
 use super::{Pbft, Phase};
 use crate::options::has_mutants;
 
@@ -67,7 +67,7 @@ impl Pbft {
 
     /// Only a replica's first message in a view counts, which makes a second pre-prepare harmless even to
     /// replicas that miss it. The mutant without that check must not have this protection either.
-    pub(super) fn hear_again(&mut self, from: NodeId, view: View, at: Index, which: Word) {
+    pub(super) fn hear_again(&mut self, from: NodeId, view: View, at: Index, which: VoteKind) {
         if self.has(Mutant::EquivocationUnchecked)
             && let Some(slot) = self.slots.get_mut(&at)
         {

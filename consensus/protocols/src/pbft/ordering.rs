@@ -11,7 +11,7 @@ use synod_core::{Index, NodeId, Output};
 
 use super::Pbft;
 use super::message::{Claim, Message, Proposal, Record, View};
-use super::slot::Word;
+use super::slot::VoteKind;
 
 impl Pbft {
     /// The primary assigns sequence numbers to pending requests, up to the limit.
@@ -110,7 +110,7 @@ impl Pbft {
         if is_primary {
             out.record(Record::PrePrepare { view, at, proposal });
         } else {
-            self.hear_again(self.id, view, at, Word::Prepare);
+            self.hear_again(self.id, view, at, VoteKind::Prepare);
             self.slots.entry(at).or_default().prepare(self.id, view, digest);
             self.record_and_prepare(&prepare, Record::PrePrepare { view, at, proposal }, out);
         }
@@ -124,7 +124,7 @@ impl Pbft {
         if !self.is_in_window(at) || from == self.primary_of(view) || self.is_far_ahead(view) {
             return;
         }
-        self.hear_again(from, view, at, Word::Prepare);
+        self.hear_again(from, view, at, VoteKind::Prepare);
         self.slots.entry(at).or_default().prepare(from, view, digest);
         self.consider_prepared(at, out);
     }
@@ -134,7 +134,7 @@ impl Pbft {
         if !self.is_in_window(at) || self.is_far_ahead(view) {
             return;
         }
-        self.hear_again(from, view, at, Word::Commit);
+        self.hear_again(from, view, at, VoteKind::Commit);
         self.slots.entry(at).or_default().commit(from, view, digest);
         self.consider_committed(at, out);
     }
@@ -159,7 +159,7 @@ impl Pbft {
 
     pub(super) fn count_own_commits(&mut self, out: &mut Output<Self>) {
         while let Some((view, at, digest)) = self.own_commits.pop(self.durable) {
-            self.hear_again(self.id, view, at, Word::Commit);
+            self.hear_again(self.id, view, at, VoteKind::Commit);
             if let Some(slot) = self.slots.get_mut(&at) {
                 slot.commit(self.id, view, digest);
                 self.consider_committed(at, out);

@@ -19,7 +19,7 @@ const PER_ORIGIN_MAX: usize = 256;
 type Name = (NodeId, u64);
 
 #[derive(Debug)]
-struct Pooled {
+struct PooledRequest {
     request: Arc<Request>,
     place: u64,
     /// Whether it has a sequence number in this view.
@@ -31,7 +31,7 @@ struct Pooled {
 /// Invariant: `order` contains the place of each request, and nothing else.
 #[derive(Debug, Default)]
 pub(super) struct Pool {
-    requests: BTreeMap<Name, Pooled>,
+    requests: BTreeMap<Name, PooledRequest>,
     order: BTreeMap<u64, Name>,
     places: u64,
 }
@@ -52,7 +52,7 @@ impl Pool {
         }
         self.places += 1;
         self.order.insert(self.places, name);
-        let pooled = Pooled { request: request.clone(), place: self.places, proposed: false };
+        let pooled = PooledRequest { request: request.clone(), place: self.places, proposed: false };
         self.requests.insert(name, pooled);
         true
     }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use synod_core::{Awaiting, Index, Lsn, NodeId, Output};
 
 use super::catch_up::CatchUp;
-use super::client::Own;
+use super::client::LocalRequests;
 use super::message::{Base, Certificate, Record, View};
 use super::pool::Pool;
 use super::quorum::Quorums;
@@ -65,7 +65,7 @@ impl Pbft {
             head: base,
             state,
             pool: Pool::default(),
-            own: Own::default(),
+            own: LocalRequests::default(),
             catch_up: CatchUp::default(),
             view_due: None,
             patience: config.options.view_timeout,

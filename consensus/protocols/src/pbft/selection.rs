@@ -30,7 +30,7 @@ use super::quorum::Quorums;
 
 /// The start of a new view.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Beginning {
+pub(super) struct ViewStart {
     /// The newest stable checkpoint with a proof.
     pub(super) stable: Certificate,
     /// The proposals to repeat right above it, in order.
@@ -49,7 +49,7 @@ pub(super) enum Rules {
 ///
 /// The caller has checked that every view change is well formed and for the same view, and that they are from
 /// distinct replicas.
-pub(super) fn choose(view_changes: &[&ViewChange], quorums: Quorums, rules: Rules) -> Option<Beginning> {
+pub(super) fn choose(view_changes: &[&ViewChange], quorums: Quorums, rules: Rules) -> Option<ViewStart> {
     if view_changes.len() < quorums.strong() {
         return None;
     }
@@ -60,7 +60,7 @@ pub(super) fn choose(view_changes: &[&ViewChange], quorums: Quorums, rules: Rule
     for at in low.0 + 1..=high.map_or(0, |high| high.0) {
         selection.push(choose_at(Index(at), view_changes, quorums, rules)?);
     }
-    Some(Beginning { stable, selection })
+    Some(ViewStart { stable, selection })
 }
 
 fn choose_at(at: Index, view_changes: &[&ViewChange], quorums: Quorums, rules: Rules) -> Option<Digest> {

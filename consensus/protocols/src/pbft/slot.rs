@@ -14,7 +14,7 @@ const SEEN_MAX: usize = 8;
 
 /// A vote for a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Word {
+pub(super) enum VoteKind {
     Prepare,
     Commit,
 }
@@ -68,8 +68,8 @@ impl Slot {
     }
 
     /// For a mutant: a replica's later vote in a view replaces the earlier one.
-    pub(super) fn take_back(&mut self, from: NodeId, view: View, which: Word) {
-        let said = if which == Word::Prepare { &mut self.prepares } else { &mut self.commits };
+    pub(super) fn take_back(&mut self, from: NodeId, view: View, which: VoteKind) {
+        let said = if which == VoteKind::Prepare { &mut self.prepares } else { &mut self.commits };
         said.retain(|node, (said_in, _)| (*node, *said_in) != (from, view));
     }
 

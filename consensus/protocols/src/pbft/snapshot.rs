@@ -177,7 +177,9 @@ impl Pbft {
     /// Sends the latest snapshot to a replica that needs the decision at `first`, if that helps and there is a
     /// proof.
     pub(super) fn offer_snapshot(&self, to: NodeId, first: Index, out: &mut Output<Self>) {
-        let Some(Saved { base, sum: Some(sum), proof: Some(proof) }) = &self.snapshots.saved else { return };
+        let Some(Saved { base, sum: Some(sum), proof: Some(proof) }) = &self.snapshots.saved else {
+            return;
+        };
         if base.point.at >= first {
             let message = Message::InstallSnapshot {
                 base: std::sync::Arc::new(base.clone()),

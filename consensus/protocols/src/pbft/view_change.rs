@@ -13,7 +13,7 @@ use synod_core::{Index, NodeId, Output, Refusal};
 use super::keys::{Digest, Signature, Subject};
 use super::message::{Claim, Message, NewView, Proposal, Record, View, ViewChange};
 use super::options::WINDOW_MAX;
-use super::selection::{Beginning, choose};
+use super::selection::{ViewStart, choose};
 use super::{Pbft, Phase};
 
 /// The number of proposals that a view change may claim to have pre-prepared at one sequence number.
@@ -166,7 +166,7 @@ impl Pbft {
     }
 
     /// The verified start of a view; `None` if its primary's selection is wrong.
-    fn beginning_of(&self, new_view: &NewView) -> Option<Beginning> {
+    fn beginning_of(&self, new_view: &NewView) -> Option<ViewStart> {
         let primary = self.primary_of(new_view.view);
         let signers = self.signers(new_view.view_changes.iter().map(|it| it.replica));
         if signers.is_none_or(|signers| signers > self.voters.len())
@@ -178,13 +178,13 @@ impl Pbft {
         let said: Vec<&ViewChange> = new_view.view_changes.iter().map(AsRef::as_ref).collect();
         let beginning = choose(&said, self.quorums, self.rules())?;
         if self.believes_selection() {
-            return Some(Beginning { selection: new_view.selection.clone(), ..beginning });
+            return Some(ViewStart { selection: new_view.selection.clone(), ..beginning });
         }
         (beginning.selection == new_view.selection).then_some(beginning)
     }
 
     /// Begins a view: its primary repeats the selected proposals, and the backups accept them.
-    fn begin(&mut self, new_view: Arc<NewView>, beginning: Beginning, out: &mut Output<Self>) {
+    fn begin(&mut self, new_view: Arc<NewView>, beginning: ViewStart, out: &mut Output<Self>) {
         self.view = new_view.view;
         self.phase = Phase::Active;
         self.new_view = Some(new_view);
@@ -247,7 +247,7 @@ impl Pbft {
 }
 
 /// The selected proposals, with their sequence numbers.
-fn places(beginning: &Beginning) -> impl Iterator<Item = (Index, Digest)> {
+fn places(beginning: &ViewStart) -> impl Iterator<Item = (Index, Digest)> {
     let first = beginning.stable.point.at.0 + 1;
     (first..).map(Index).zip(beginning.selection.iter().copied())
 }

@@ -19,7 +19,7 @@ use super::block::Block;
 use super::header::Hash;
 use super::message::{Message, Root};
 use super::rules::{self, Invalid, check_chain};
-use super::tree::{Grown, Tree, headers_kept};
+use super::tree::{InsertOutcome, Tree, headers_kept};
 use super::work::U256;
 use super::{Pow, Record};
 
@@ -235,9 +235,9 @@ impl Pow {
         let hash = block.header.hash();
         let lsn = Pow::write_down(&block, out);
         match self.tree.insert(block, lsn, self.floor, &self.options) {
-            Grown::Side => {}
-            Grown::TooDeep { fork } => self.note_too_deep(fork, hash, out),
-            Grown::Best { left, joined } => {
+            InsertOutcome::Side => {}
+            InsertOutcome::TooDeep { fork } => self.note_too_deep(fork, hash, out),
+            InsertOutcome::Best { left, joined } => {
                 self.switches += 1;
                 if !left.is_empty() {
                     let fork = self.tree.tip_height() - joined.len() as u64;
@@ -248,7 +248,7 @@ impl Pow {
                     self.diverged = true;
                 }
                 self.reshuffle(&left, &joined);
-                self.mine_anew(now);
+                self.restart_mining(now);
             }
         }
         if self.tree.bytes() > self.options.tree_bytes_max {
@@ -369,7 +369,7 @@ impl Pow {
                 self.take_in(now, block, out);
             }
         }
-        self.mine_anew(now);
+        self.restart_mining(now);
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.asked_at = None;
         }

@@ -75,7 +75,7 @@ impl Pow {
         self.tree.active_at(height)
     }
 
-    /// Whether an acknowledged command may be lost for good: the replica was down and has forgotten some of the
+    /// Whether an acknowledged command may be lost permanently: the replica was down and has forgotten some of the
     /// losing branches; or it cannot follow the others, or has caught up from so far behind that it cannot
     /// tell.
     #[must_use]
@@ -108,7 +108,7 @@ impl Pow {
         &self.options
     }
 
-    /// Checks the invariants of a replica by computing them anew: the best chain is valid, header by header; it
+    /// Checks the invariants of a replica by computing them again: the best chain is valid, header by header; it
     /// has the most work, unless another forks below what is settled; the delivered blocks are its beginning,
     /// and have their confirmations.
     ///

@@ -11,7 +11,7 @@ use synod_core::{Batch, NodeId, Wire, WireError, wire_enum};
 
 use super::block::{Block, HEIGHT_MAX};
 use super::header::{Hash, Header};
-use super::seen::{Highest, MinedCommands, ORIGINS_MAX};
+use super::seen::{HighestNumbers, MinedCommands, ORIGINS_MAX};
 use super::work::U256;
 
 /// The messages of proof of work.
@@ -71,7 +71,7 @@ pub struct Root {
     /// The last headers up to its own, oldest first: for times and targets of later blocks.
     pub headers: Vec<Header>,
     /// The highest command of each origin.
-    pub highest: Arc<Highest>,
+    pub highest: Arc<HighestNumbers>,
     /// The commands that may not be mined again.
     pub seen: MinedCommands,
 }
@@ -142,7 +142,7 @@ impl Wire for Root {
             return Err(WireError::Invalid { what: "headers", value: count as u64, allowed });
         }
         let headers: Vec<Header> = (0..count).map(|_| Header::decode(from)).collect::<Result<_, _>>()?;
-        let mut highest = Highest::new();
+        let mut highest = HighestNumbers::new();
         for _ in 0..from.count("origins", ORIGINS_MAX as u64)? {
             highest.insert(NodeId(from.u64("origin")?), from.u64("highest number")?);
         }

@@ -33,10 +33,10 @@ pub(super) struct Miner {
     /// When to mine next.
     pub(super) due: Option<Time>,
     /// The candidate block.
-    making: Option<Making>,
+    making: Option<CandidateBlock>,
 }
 
-struct Making {
+struct CandidateBlock {
     block: Block,
     search: Search,
     next_nonce: u32,
@@ -52,7 +52,7 @@ impl Miner {
 
 impl Pow {
     /// The best chain has changed: discards the candidate block, and the simulated time of its success.
-    pub(super) fn mine_anew(&mut self, now: Time) {
+    pub(super) fn restart_mining(&mut self, now: Time) {
         self.miner.making = None;
         self.miner.due = match self.options.mining {
             Mining::Off => None,
@@ -96,7 +96,7 @@ impl Pow {
         }
         match found {
             Some(nonce) => {
-                let Some(Making { mut block, .. }) = self.miner.making.take() else { return };
+                let Some(CandidateBlock { mut block, .. }) = self.miner.making.take() else { return };
                 block.header.nonce = nonce;
                 self.on_found(now, Arc::new(block), out);
             }
@@ -104,7 +104,7 @@ impl Pow {
             None => {}
         }
         if self.miner.due.is_none() {
-            self.mine_anew(now);
+            self.restart_mining(now);
         }
     }
 
@@ -134,7 +134,7 @@ impl Pow {
         block.header.merkle = block.merkle_root();
         let search = Search::new(&block.header, target);
         let pool_version = self.pool.version;
-        self.miner.making = Some(Making { block, search, next_nonce: 0, made_at: now, pool_version });
+        self.miner.making = Some(CandidateBlock { block, search, next_nonce: 0, made_at: now, pool_version });
         true
     }
 

@@ -83,7 +83,7 @@ use tree::Tree;
 pub use work::{BadBits, U256, bits_of, retarget, target_for, target_of, work_of};
 
 /// The error for linearizable reads.
-pub const NO_FENCE: &str = "proof of work cannot guarantee that a read sees every acknowledged write: finality is probabilistic, \
+pub const NO_READ_BARRIER: &str = "proof of work cannot guarantee that a read sees every acknowledged write: finality is probabilistic, \
  and a longer chain may still arrive; use an eventual read";
 
 /// The error for configuration changes.
@@ -145,7 +145,7 @@ impl Protocol for Pow {
             }
             Input::Installed { .. } | Input::TransferFailed(_) | Input::Hint(_) => {}
             Input::Propose(batch) => self.on_propose(batch, out),
-            Input::Read(read) => out.refuse_read(read, Refusal::Unsupported(NO_FENCE)),
+            Input::Read(read) => out.refuse_read(read, Refusal::Unsupported(NO_READ_BARRIER)),
             Input::Reconfigure(_) => out.decline(Refusal::Unsupported(NO_MEMBERS)),
             Input::Transfer(_) => out.decline(Refusal::Unsupported(NO_LEADER)),
             Input::Durable(upto) => self.durable = upto,

@@ -107,7 +107,7 @@ impl Pow {
         };
         pow.counts.blocks.recovered = pow.tree.blocks().len() as u64;
         pow.put_losers_back();
-        pow.mine_anew(now);
+        pow.restart_mining(now);
         pow
     }
 }

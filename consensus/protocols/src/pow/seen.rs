@@ -20,20 +20,23 @@ pub(super) const WINDOW: u64 = 1 << 16;
 pub(super) const ORIGINS_MAX: usize = 4096;
 
 /// The highest number of each origin on a chain.
-pub(super) type Highest = BTreeMap<NodeId, u64>;
+pub(super) type HighestNumbers = BTreeMap<NodeId, u64>;
 
 /// Whether a number is below the window.
-pub(super) fn is_too_old(highest: &Highest, id: CommandId) -> bool {
+pub(super) fn is_too_old(highest: &HighestNumbers, id: CommandId) -> bool {
     highest.get(&id.origin).is_some_and(|highest| id.number.saturating_add(WINDOW) <= *highest)
 }
 
 /// The highest numbers after these commands; shared with `before` if nothing changes.
-pub(super) fn raised(before: &Arc<Highest>, ids: impl Iterator<Item = CommandId>) -> Arc<Highest> {
-    let mut after: Option<Highest> = None;
+pub(super) fn raised(
+    before: &Arc<HighestNumbers>,
+    ids: impl Iterator<Item = CommandId>,
+) -> Arc<HighestNumbers> {
+    let mut after: Option<HighestNumbers> = None;
     for id in ids {
         let known = after.as_ref().unwrap_or(before).get(&id.origin);
         if known.is_none_or(|known| *known < id.number) {
-            after.get_or_insert_with(|| Highest::clone(before)).insert(id.origin, id.number);
+            after.get_or_insert_with(|| HighestNumbers::clone(before)).insert(id.origin, id.number);
         }
     }
     after.map_or_else(|| before.clone(), Arc::new)
@@ -72,7 +75,7 @@ impl MinedCommands {
     }
 
     /// Drops numbers below the window.
-    pub(super) fn forget(&mut self, highest: &Highest) {
+    pub(super) fn forget(&mut self, highest: &HighestNumbers) {
         for (origin, ranges) in &mut self.ranges {
             let floor = highest.get(origin).map_or(0, |highest| highest.saturating_sub(WINDOW));
             while let Some(entry) = ranges.first_entry() {
@@ -155,7 +158,7 @@ mod tests {
     fn what_is_forgotten_is_too_old() {
         let mut seen = MinedCommands::default();
         (1..=200_000).step_by(2).for_each(|number| seen.insert(id(number)));
-        let highest = Highest::from([(NodeId(1), 199_999)]);
+        let highest = HighestNumbers::from([(NodeId(1), 199_999)]);
         seen.forget(&highest);
         for number in 1..=200_000 {
             assert!(number % 2 == 0 || seen.contains(id(number)) || is_too_old(&highest, id(number)));

@@ -16,7 +16,7 @@ use super::Options;
 use super::block::Block;
 use super::header::{Hash, Header};
 use super::message::{KNOWN_MAX, Root};
-use super::seen::{self, Highest};
+use super::seen::{self, HighestNumbers};
 use super::work::{U256, bits_of, target_of, work_of};
 
 /// A block of the tree, above its root.
@@ -24,7 +24,7 @@ pub(super) struct Node {
     pub(super) block: Arc<Block>,
     /// The work of its whole chain.
     pub(super) work: U256,
-    highest: Arc<Highest>,
+    highest: Arc<HighestNumbers>,
     /// The order of arrival.
     order: u64,
     /// Its record.
@@ -52,7 +52,7 @@ pub(super) struct Tree {
 
 /// The effect of a new block.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Grown {
+pub(super) enum InsertOutcome {
     /// It is on a side branch.
     Side,
     /// It is the new end of the best chain. Blocks that left the chain, and blocks that joined it, each from
@@ -63,14 +63,14 @@ pub(super) enum Grown {
 }
 
 /// Iterates over headers backwards.
-struct Back<'a> {
+struct Ancestors<'a> {
     tree: &'a Tree,
     next: Option<Hash>,
     /// The number of the root's headers that are left.
     left: usize,
 }
 
-impl<'a> Iterator for Back<'a> {
+impl<'a> Iterator for Ancestors<'a> {
     type Item = &'a Header;
 
     fn next(&mut self) -> Option<&'a Header> {
@@ -156,7 +156,7 @@ impl Tree {
         if hash == self.root_hash { Some(self.root.work) } else { self.nodes.get(&hash).map(|it| it.work) }
     }
 
-    pub(super) fn highest(&self, hash: Hash) -> &Arc<Highest> {
+    pub(super) fn highest(&self, hash: Hash) -> &Arc<HighestNumbers> {
         self.nodes.get(&hash).map_or(&self.root.highest, |node| &node.highest)
     }
 
@@ -173,7 +173,7 @@ impl Tree {
     }
 
     fn back(&self, from: Hash) -> impl Iterator<Item = &Header> {
-        Back { tree: self, next: Some(from), left: 0 }
+        Ancestors { tree: self, next: Some(from), left: 0 }
     }
 
     /// The median of the last eleven times up to `parent`: a new block must be later, so that single miners
@@ -237,7 +237,13 @@ impl Tree {
     }
 
     /// Adds a block whose parent is known; no branch may fork from the best chain below the height `settled`.
-    pub(super) fn insert(&mut self, block: Arc<Block>, lsn: Lsn, settled: u64, options: &Options) -> Grown {
+    pub(super) fn insert(
+        &mut self,
+        block: Arc<Block>,
+        lsn: Lsn,
+        settled: u64,
+        options: &Options,
+    ) -> InsertOutcome {
         let hash = block.header.hash();
         let parent = block.header.previous;
         debug_assert!(!self.knows(hash), "a block is taken in once");
@@ -254,11 +260,11 @@ impl Tree {
         self.next_order += 1;
         self.nodes.insert(hash, Node { block, work, highest, order, lsn });
         if !better {
-            return Grown::Side;
+            return InsertOutcome::Side;
         }
         let fork = self.fork(hash);
         if fork < settled {
-            return Grown::TooDeep { fork };
+            return InsertOutcome::TooDeep { fork };
         }
         let mut joined = Vec::new();
         let mut here = hash;
@@ -269,7 +275,7 @@ impl Tree {
         joined.reverse();
         let left = self.active.split_off((fork - self.root.height) as usize + 1).into();
         self.active.extend(&joined);
-        Grown::Best { left, joined }
+        InsertOutcome::Best { left, joined }
     }
 
     /// Blocks of the best chain, newest first with growing distances, down to the root: with these another
@@ -346,7 +352,7 @@ impl Tree {
         by_order.sort_unstable();
         for (_, hash) in by_order {
             let node = &self.nodes[&hash];
-            // Parents come before children, so the parent's fate is known.
+            // Parents come before children, so the parent's outcome is known.
             if node.block.height > self.root.height && self.knows(node.block.header.previous) {
                 continue;
             }

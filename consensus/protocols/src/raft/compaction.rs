@@ -14,14 +14,14 @@ use crate::opening::Installed;
 
 /// The end of a snapshot.
 #[derive(Clone)]
-pub(crate) struct Covered {
+pub(crate) struct SnapshotBoundary {
     /// The last entry that it covers.
     pub(super) last: Position,
     /// The configuration at that entry.
     pub(super) members: Arc<Members>,
 }
 
-impl SnapshotEnd for Covered {
+impl SnapshotEnd for SnapshotBoundary {
     fn at(&self) -> Index {
         self.last.index
     }
@@ -34,13 +34,13 @@ impl SnapshotEnd for Covered {
 }
 
 impl Compacting for Raft {
-    type End = Covered;
+    type End = SnapshotBoundary;
 
     compacts!(commit, log);
 
-    fn covered(&self, at: Index) -> Option<Covered> {
+    fn covered(&self, at: Index) -> Option<SnapshotBoundary> {
         let term = self.log.term_at(at).filter(|_| at <= self.commit)?;
-        Some(Covered { last: Position { index: at, term }, members: self.members_for_snapshot(at) })
+        Some(SnapshotBoundary { last: Position { index: at, term }, members: self.members_for_snapshot(at) })
     }
 }
 
@@ -60,7 +60,7 @@ impl Raft {
             return; // The log has all of it, or more.
         }
         if self.log.term_at(last.index) != Some(last.term) {
-            self.disk.begin_anew(Index::ZERO);
+            self.disk.reset_to(Index::ZERO);
         }
         self.log.rebase(last, members.clone());
         out.record(Record::SnapshotBase { last, members: members.clone() });
@@ -71,7 +71,7 @@ impl Raft {
         if last.index > self.delivered {
             self.delivered = last.index;
             self.clients.proposals.covered(last.term, out);
-            self.snapshots.install(last.index, Some(Covered { last, members }));
+            self.snapshots.install(last.index, Some(SnapshotBoundary { last, members }));
             out.restore(snapshot);
         }
     }
@@ -84,13 +84,17 @@ impl Raft {
     }
 
     /// The position before the first entry in memory.
-    pub(super) fn log_base(&self) -> Covered {
+    pub(super) fn log_base(&self) -> SnapshotBoundary {
         let last = self.log.base();
-        Covered { last, members: self.log.configurations().at(last.index).clone() }
+        SnapshotBoundary { last, members: self.log.configurations().at(last.index).clone() }
     }
 
     /// Appends the records that rebuild this replica above that position.
-    pub(super) fn write_above(&self, Covered { last, members }: Covered, records: &mut Vec<Record>) {
+    pub(super) fn write_above(
+        &self,
+        SnapshotBoundary { last, members }: SnapshotBoundary,
+        records: &mut Vec<Record>,
+    ) {
         records.push(Record::Life(self.clients.life.number));
         records.push(Record::Vote { term: self.term, voted_for: self.voted_for });
         if last.index > Index::ZERO {

@@ -14,7 +14,7 @@ use synod_core::quorum::{self, Outcome};
 use synod_core::{NodeId, Output};
 
 use super::message::{Body, NUMBER_MAX, Position, Purpose, Term};
-use super::{Leading, Message, Mutant, Part, Raft, Record};
+use super::{LeaderState, Message, Mutant, Part, Raft, Record};
 use crate::flow::{Compacting as _, LeaderBased as _, Progress};
 
 /// The votes for a candidate, including its own once that counts.
@@ -162,7 +162,7 @@ impl Raft {
         assert!(matches!(self.part, Part::Candidate(_)), "only an elected candidate leads");
         assert!(self.disk.holds(self.vote_lsn), "one's own vote is durable before one leads");
         let heartbeat_due = self.now + self.options.heartbeat;
-        self.part = Part::Leader(Leading::new(self.log.last().index.next(), heartbeat_due));
+        self.part = Part::Leader(LeaderState::new(self.log.last().index.next(), heartbeat_due));
         self.leader = Some(self.id);
         // After a restart the state may be ahead of the commit index. Everything in it was committed, and a
         // leader's log has all of that (5.4.3). Waiting to commit it again could block for ever, if a peer

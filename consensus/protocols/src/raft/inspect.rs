@@ -7,7 +7,7 @@ use super::{Entry, Part, Raft, Term};
 impl Raft {
     /// Role and term. A learner counts as a follower, which avoids a look at the members.
     #[must_use]
-    pub fn standing(&self) -> (Role, Term) {
+    pub fn role_and_term(&self) -> (Role, Term) {
         let role = match &self.part {
             Part::Leader(_) => Role::Leader,
             Part::Candidate(_) => Role::Candidate,

@@ -7,7 +7,7 @@
 
 use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time};
 
-use super::compaction::Covered;
+use super::compaction::SnapshotBoundary;
 use super::message::Body;
 use super::{Message, Options, Part, Raft, Term};
 use crate::flow::{
@@ -91,7 +91,7 @@ impl Requests for Raft {
 }
 
 impl InstallsSnapshots for Raft {
-    fn installing(term: Term, Covered { last, members }: &Covered) -> Message {
+    fn installing(term: Term, SnapshotBoundary { last, members }: &SnapshotBoundary) -> Message {
         Message::InstallSnapshot { term, last: *last, members: members.clone() }
     }
 }

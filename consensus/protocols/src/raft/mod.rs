@@ -64,7 +64,7 @@ use crate::flow::{
 };
 use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
-use compaction::Covered;
+use compaction::SnapshotBoundary;
 use election::Tally;
 use log::Log;
 use message::NUMBER_MAX;
@@ -110,7 +110,7 @@ pub struct Raft {
     owes_appended: bool,
 
     clients: Clients<Term, NodeId>,
-    snapshots: Snapshots<Covered>,
+    snapshots: Snapshots<SnapshotBoundary>,
 }
 
 /// The replica's role in its term, with that role's state.
@@ -118,11 +118,11 @@ enum Part {
     Follower,
     PreCandidate(Tally),
     Candidate(Tally),
-    Leader(Leading),
+    Leader(LeaderState),
 }
 
 /// The state of a leader. It begins with an entry of its own term.
-type Leading = Leadership<Progress>;
+type LeaderState = Leadership<Progress>;
 
 impl Protocol for Raft {
     opens!(Message);
@@ -153,7 +153,7 @@ impl Protocol for Raft {
     }
 
     fn status(&self) -> Status {
-        let (role, term) = self.standing();
+        let (role, term) = self.role_and_term();
         self.status_as(role, term.0)
     }
 }
@@ -166,7 +166,7 @@ impl Raft {
         if matches!(self.part, Part::Leader(_)) {
             self.commit_what_a_quorum_holds();
             self.continue_change(out);
-            self.fence_reads(out);
+            self.request_read_barrier(out);
             self.replicate(out);
             self.continue_transfer(out);
             self.leave_if_removed(out);

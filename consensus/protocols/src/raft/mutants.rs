@@ -9,7 +9,7 @@ use std::sync::Arc;
 use synod_core::{Index, Members, NodeId, Output, Time};
 
 use super::message::{Message, Term};
-use super::{Leading, Part, Raft};
+use super::{LeaderState, Part, Raft};
 use crate::flow::{Flow, LeaderBased as _, Progress, Requests as _};
 use crate::options::{acknowledges, has_mutants, promises};
 
@@ -86,7 +86,7 @@ impl Raft {
 
     /// A leader waits for its own disk if its copy completes a quorum; and during a transfer, whose request is
     /// repeated with the next input.
-    pub(super) fn leader_awaits_disk(&self, leading: &Leading) -> bool {
+    pub(super) fn leader_awaits_disk(&self, leading: &LeaderState) -> bool {
         let completes = || self.reached(self.log.last().index).is_some_and(|reached| reached > self.commit);
         !self.has(Mutant::ForgetsItsDisk) && (leading.transfer.is_some() || completes())
     }
@@ -130,12 +130,12 @@ impl Raft {
 /// Rules of configuration changes and snapshots.
 impl Raft {
     /// No configuration change before an entry of the leader's own term is committed (raft-dev, 2015).
-    pub(super) fn may_change(&self, leading: &Leading) -> bool {
+    pub(super) fn may_change(&self, leading: &LeaderState) -> bool {
         self.commit >= leading.begins_at || self.has(Mutant::ChangeTooEarly)
     }
 
     /// A joint configuration must be committed before the leader leaves it.
-    pub(super) fn may_leave_joint(&self, leading: &Leading) -> bool {
+    pub(super) fn may_leave_joint(&self, leading: &LeaderState) -> bool {
         let committed = self.log.configurations().newest_at() <= self.commit;
         committed && self.commit >= leading.begins_at || self.has(Mutant::LeavesJointEarly)
     }

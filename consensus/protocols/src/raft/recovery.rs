@@ -21,18 +21,18 @@ use crate::flow::{Clients, Compacting as _, Disk, Snapshots};
 use crate::opening::{Life, Start};
 
 /// The state restored from the records.
-struct Restored {
+struct RecoveredState {
     term: Term,
     voted_for: Option<NodeId>,
     log: Log,
     life: u64,
 }
 
-impl Restored {
+impl RecoveredState {
     /// The initial state.
-    fn new(members: Members) -> Restored {
+    fn new(members: Members) -> RecoveredState {
         let log = Log::new(Position::default(), Arc::new(members));
-        Restored { term: Term::default(), voted_for: None, log, life: 0 }
+        RecoveredState { term: Term::default(), voted_for: None, log, life: 0 }
     }
 
     fn replay(&mut self, record: Record) {
@@ -72,7 +72,7 @@ impl Raft {
     /// only member already.
     #[must_use]
     pub fn alone(me: NodeId, founders: &Members, records: &[Record]) -> Vec<Record> {
-        let mut found = Restored::new(founders.clone());
+        let mut found = RecoveredState::new(founders.clone());
         records.iter().for_each(|record| found.replay(record.clone()));
         let members = Members::of([me]);
         if **found.log.members() == members {
@@ -85,7 +85,7 @@ impl Raft {
 
     pub(super) fn recover(start: Start<Raft>, out: &mut Output<Self>) -> Raft {
         let Start { config, now, state, .. } = start;
-        let mut found = Restored::new(config.members.clone());
+        let mut found = RecoveredState::new(config.members.clone());
         start.records.into_iter().for_each(|record| found.replay(record));
         let commit = found.log.base().index.max(start.applied.min(found.log.last().index));
         let (life, rng) = Life::begin(found.life, config, out, Record::Life);

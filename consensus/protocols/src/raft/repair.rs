@@ -5,7 +5,7 @@ use synod_core::outline::{self, Base, Fact, Layout, Outline};
 use synod_core::repair::{Holdings, Inference, PeerPromises, Repairable, Rules, Terms};
 use synod_core::{NodeId, Wire};
 
-use super::{Covered, Entry, Message, Position, Raft, Record, Term};
+use super::{Entry, Message, Position, Raft, Record, SnapshotBoundary, Term};
 use crate::flow::{LeaderBased as _, SnapshotEnd as _};
 
 pub(super) const REPAIR: Repairable<Raft> = Repairable {
@@ -14,11 +14,11 @@ pub(super) const REPAIR: Repairable<Raft> = Repairable {
     records,
     holdings,
     install: |base| {
-        let Covered { last, members } = covered(base);
+        let SnapshotBoundary { last, members } = covered(base);
         Message::InstallSnapshot { term: Term(0), last, members }
     },
     installed: |message| match message {
-        Message::InstallSnapshot { last, members, .. } => Some(base(Covered { last, members })),
+        Message::InstallSnapshot { last, members, .. } => Some(base(SnapshotBoundary { last, members })),
         _ => None,
     },
 };
@@ -27,19 +27,22 @@ fn vote(promises: &Bytes) -> (Term, Option<NodeId>) {
     Wire::decode_all(promises.clone()).unwrap_or_default()
 }
 
-fn base(Covered { last, members }: Covered) -> Base {
+fn base(SnapshotBoundary { last, members }: SnapshotBoundary) -> Base {
     Base { at: last.index, epoch: last.term.0.into(), members: Some(members) }
 }
 
-fn covered(Base { at, epoch, members }: Base) -> Covered {
-    Covered { last: Position { index: at, term: Term(epoch.number) }, members: members.unwrap_or_default() }
+fn covered(Base { at, epoch, members }: Base) -> SnapshotBoundary {
+    SnapshotBoundary {
+        last: Position { index: at, term: Term(epoch.number) },
+        members: members.unwrap_or_default(),
+    }
 }
 
 fn fact(record: &Record, _: &Bytes) -> Fact {
     match record.clone() {
         Record::Life(life) => Fact::Life(life),
         Record::Vote { term, voted_for } => Fact::Promises((term, voted_for).to_bytes()),
-        Record::SnapshotBase { last, members } => Fact::Base(base(Covered { last, members })),
+        Record::SnapshotBase { last, members } => Fact::Base(base(SnapshotBoundary { last, members })),
         Record::Entry { at, entry } => {
             Fact::Entry(outline::Entry { at, epoch: entry.term.0.into(), value: entry.body })
         }
@@ -54,7 +57,7 @@ fn records(fact: Fact) -> Vec<Record> {
             Record::Vote { term, voted_for }
         }
         Fact::Base(base) => {
-            let Covered { last, members } = covered(base);
+            let SnapshotBoundary { last, members } = covered(base);
             Record::SnapshotBase { last, members }
         }
         Fact::Entry(outline::Entry { at, epoch, value }) => {

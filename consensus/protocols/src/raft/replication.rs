@@ -13,7 +13,7 @@ use synod_core::quorum;
 use synod_core::{Index, NodeId, Output, Time};
 
 use super::message::{Body, Entry, Position, Term};
-use super::{Leading, Message, Mutant, Part, Raft, Record};
+use super::{LeaderState, Message, Mutant, Part, Raft, Record};
 use crate::flow::{
     Compacting as _, Flow, Heartbeat, InstallsSnapshots, LeaderBased as _, Requests as _, Sent,
     TransfersLeadership as _,
@@ -57,7 +57,7 @@ impl Raft {
             if peer.flow == Flow::Replicate && peer.told < self.commit {
                 peer.told = self.commit;
                 // A commit is a fact, and the next append repeats it: the client comes first.
-                out.send_at_leisure(id, Message::Committed { term: self.term, commit: self.commit });
+                out.send_low_priority(id, Message::Committed { term: self.term, commit: self.commit });
             }
         }
     }
@@ -74,7 +74,7 @@ impl Raft {
 
     /// The commit rule. An entry of an earlier term may be on a majority and still be overwritten (figure 8): it is committed
     /// together with one of this term (5.4.2).
-    fn may_commit(&self, leading: &Leading, reached: Index) -> bool {
+    fn may_commit(&self, leading: &LeaderState, reached: Index) -> bool {
         reached >= leading.begins_at || self.has(Mutant::CommitOldTerm)
     }
 

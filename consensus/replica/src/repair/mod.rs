@@ -39,7 +39,7 @@ const SPANS_SHOWN: usize = 20;
 const LAST_RESORT: &str = "put the files back from a copy, restore a backup, or see `synod recover`";
 
 /// What is left of a replica's files.
-pub(crate) struct Remains {
+pub(crate) struct SalvagedState {
     pub(crate) outline: Outline,
     pub(crate) is_complete: bool,
     /// Every readable entry, whether the log still has it or not.
@@ -99,11 +99,11 @@ impl Repair {
         rules: Rules,
         founders: &Arc<Members>,
         salt: u64,
-        remains: Remains,
+        salvaged: SalvagedState,
     ) -> Repair {
-        let Remains { mut outline, is_complete, applied, .. } = remains;
+        let SalvagedState { mut outline, is_complete, applied, .. } = salvaged;
         // The stored outline may be older than the last checkpoint.
-        let snapshot = remains.snapshot.and_then(|snapshot| {
+        let snapshot = salvaged.snapshot.and_then(|snapshot| {
             let base =
                 outline.base_at(snapshot.at).filter(|base| is_complete || base.at <= outline.decided)?;
             outline.rebase(rules.layout, base.clone());
@@ -120,10 +120,14 @@ impl Repair {
             was_complete: is_complete,
             is_outlined: is_complete,
             applied,
-            values: remains.entries.into_iter().map(|entry| ((entry.at, entry.epoch), entry.value)).collect(),
+            values: salvaged
+                .entries
+                .into_iter()
+                .map(|entry| ((entry.at, entry.epoch), entry.value))
+                .collect(),
             missing: BTreeMap::new(),
             snapshot,
-            state_min: remains.state_min,
+            state_min: salvaged.state_min,
             arrived: None,
             peers: BTreeMap::new(),
             remembered: Vec::new(),

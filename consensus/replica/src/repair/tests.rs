@@ -36,8 +36,9 @@ fn peer(term: u64, terms: &[u64]) -> Inventory {
 /// A member with this log, of which only the first entry is readable.
 fn damaged(Inventory { outline, is_complete, .. }: Inventory) -> Repair {
     let (entries, none) = (entries(&[1]).collect(), Index::ZERO);
-    let remains = Remains { outline, is_complete, entries, snapshot: None, state_min: none, applied: none };
-    Repair::new(NodeId(1), RULES, &founders(), 0, remains)
+    let salvaged =
+        SalvagedState { outline, is_complete, entries, snapshot: None, state_min: none, applied: none };
+    Repair::new(NodeId(1), RULES, &founders(), 0, salvaged)
 }
 
 /// A round in which members 2 and up answer.

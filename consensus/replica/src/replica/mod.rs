@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 use synod_core::{
     Answer, Audience, Awaiting, Batch, Change, Command, Config, Delivery, Hint, Index, Input, Lsn, Machine,
-    NodeId, Output, Patience, Protocol, ReadId, Recovered, Refusal, Role, SnapshotRef, Special, Status, Time,
-    batch_bytes, empty_batch,
+    NodeId, Output, Protocol, ReadId, Recovered, Refusal, Role, SendCondition, SnapshotRef, Special, Status,
+    Time, batch_bytes, empty_batch,
 };
 
 pub use self::limits::Limits;
 use self::prefetch::Prefetch;
-use self::repairing::Repairing;
+use self::repairing::RepairState;
 use self::snapshots::Snapshots;
 use crate::halt::Halt;
 use crate::history::History;
@@ -63,7 +63,7 @@ pub struct Replica<P: Protocol, M: Machine> {
     /// belongs to no log.
     is_behind: bool,
     /// Set until damaged files are repaired.
-    repairing: Option<Box<Repairing<P>>>,
+    repairing: Option<Box<RepairState<P>>>,
 }
 
 impl<P: Protocol, M: Machine> Replica<P, M> {
@@ -119,7 +119,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         })
     }
 
-    /// Serves clients from the start, without a fence: for scripted runs, which have no clients.
+    /// Serves clients from the start, without a read barrier: for scripted runs, which have no clients.
     pub fn open_at_once(&mut self) {
         self.opener = Opener::opened();
     }
@@ -150,7 +150,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     /// Starts a linearizable read, which [`World::readable`] or [`World::unreadable`] answers. All reads before
-    /// a flush share one fence.
+    /// a flush share one read barrier.
     pub fn read(&mut self, read: ReadId) {
         self.reads.ask(read);
     }
@@ -255,10 +255,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     pub fn flush<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
         self.propose_pending(now);
         if self.repairing.is_none() && self.opener.asks(now) {
-            self.reads.ask(opening::FENCE);
+            self.reads.ask(opening::BARRIER);
         }
-        if let Some(fence) = self.reads.next_fence() {
-            self.step(now, Input::Read(fence));
+        if let Some(barrier) = self.reads.next_barrier() {
+            self.step(now, Input::Read(barrier));
         }
         if self.repairing.is_some() {
             return self.flush_repair(now, world).map(|()| self.let_out(now, world));
@@ -273,7 +273,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let upto = if Mutant::ReadsBeforeApplied.is_on() { Index(u64::MAX) } else { self.applied };
         for read in self.reads.readable(upto) {
             match read {
-                opening::FENCE => self.opener.fenced(),
+                opening::BARRIER => self.opener.confirmed(),
                 read => world.readable(read),
             }
         }
@@ -387,21 +387,21 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         for outbound in self.out.messages.drain(..) {
             let (to, message) = (outbound.to, outbound.message);
             debug_assert_ne!(to, self.id, "a replica does not talk to itself");
-            match outbound.patience {
-                Patience::Early => world.io().send(to, Packet::Protocol(message)),
-                Patience::Leisure => world.io().send_at_leisure(to, Packet::Protocol(message)),
-                Patience::Durable(_) if Mutant::PromisesEarly.is_on() => {
+            match outbound.condition {
+                SendCondition::Early => world.io().send(to, Packet::Protocol(message)),
+                SendCondition::LowPriority => world.io().send_low_priority(to, Packet::Protocol(message)),
+                SendCondition::Durable(_) if Mutant::PromisesEarly.is_on() => {
                     world.io().send(to, Packet::Protocol(message));
                 }
-                Patience::Durable(mark) if mark <= self.durable => {
+                SendCondition::Durable(mark) if mark <= self.durable => {
                     world.io().send(to, Packet::Protocol(message))
                 }
-                Patience::Durable(mark) => {
+                SendCondition::Durable(mark) => {
                     if let Err(message) = world.io().send_when_durable(to, message) {
                         self.awaiting.push(mark, (to, message));
                     }
                 }
-                Patience::Snapshot => {
+                SendCondition::Snapshot => {
                     if !self.snapshots.send(now, to, message, &self.machine) {
                         undeliverable.push(to);
                     }
@@ -434,7 +434,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         }
         for answer in self.out.answers.drain(..) {
             match answer {
-                Answer::Read { read, at } => self.reads.fenced(read, at),
+                Answer::Read { read, at } => self.reads.confirmed(read, at),
                 Answer::ReadRefused { read, reason } => {
                     for read in self.reads.refused(read) {
                         refuse_read(&mut self.opener, now, read, reason.clone(), world);
@@ -553,7 +553,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 }
 
-/// Reports a refused fence to a client's read, or to the opener.
+/// Reports a refused read barrier to a client's read, or to the opener.
 fn refuse_read<P: Protocol, M: Machine, W: World<P, M>>(
     opener: &mut Opener,
     now: Time,
@@ -562,7 +562,7 @@ fn refuse_read<P: Protocol, M: Machine, W: World<P, M>>(
     world: &mut W,
 ) {
     match read {
-        opening::FENCE => opener.refused(now, &reason),
+        opening::BARRIER => opener.refused(now, &reason),
         read => world.unreadable(read, reason),
     }
 }

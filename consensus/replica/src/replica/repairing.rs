@@ -10,7 +10,7 @@ use synod_core::{
 
 use super::Replica;
 use crate::halt::Halt;
-use crate::repair::{Electorate, Inventory, Remains, Repair, RepairMessage, copies};
+use crate::repair::{Electorate, Inventory, Repair, RepairMessage, SalvagedState, copies};
 use crate::world::{Io, Packet, World};
 
 /// Rounds of a repair in one [`TransferLimits::patience`](crate::TransferLimits::patience).
@@ -20,7 +20,7 @@ const ROUNDS_BEFORE_REPORT: u64 = 8;
 const ROUNDS_BETWEEN_REPORTS: u64 = 240;
 
 /// The state of a replica while it is repaired.
-pub(super) struct Repairing<P: Protocol> {
+pub(super) struct RepairState<P: Protocol> {
     repair: Repair,
     config: Config<P::Options>,
     /// The snapshot whose state the machine has.
@@ -47,7 +47,7 @@ pub(super) fn restore<P: Protocol>(
     config: &Config<P::Options>,
     found: &mut Recovered<P::Record>,
     machine: &mut impl Machine,
-) -> Result<Option<Box<Repairing<P>>>, Halt> {
+) -> Result<Option<Box<RepairState<P>>>, Halt> {
     let mut condition = std::mem::take(&mut found.condition);
     let state_min = found.snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.at);
     if let Some(Err(source)) = found.snapshot.as_ref().map(|snapshot| machine.restore(snapshot)) {
@@ -72,10 +72,10 @@ pub(super) fn restore<P: Protocol>(
         _ => None,
     }));
     let (snapshot, applied) = (found.snapshot.clone(), found.applied);
-    let remains = Remains { outline, is_complete, entries, snapshot, state_min, applied };
+    let salvaged = SalvagedState { outline, is_complete, entries, snapshot, state_min, applied };
     let salt = synod_core::Rng::new(config.seed).next_u64();
-    Ok(Some(Box::new(Repairing {
-        repair: Repair::new(config.id, protocol.rules, &Arc::new(config.members.clone()), salt, remains),
+    Ok(Some(Box::new(RepairState {
+        repair: Repair::new(config.id, protocol.rules, &Arc::new(config.members.clone()), salt, salvaged),
         config: config.clone(),
         restored: found.snapshot.clone(),
         peers: Vec::new(),
@@ -132,7 +132,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// Takes a flush in the protocol's place.
     pub(super) fn flush_repair<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
         let (Some(repairing), Some(protocol)) = (&mut self.repairing, P::REPAIR) else { return Ok(()) };
-        let Repairing { repair, round_at: Some(round_at), report, peers, .. } = &mut **repairing else {
+        let RepairState { repair, round_at: Some(round_at), report, peers, .. } = &mut **repairing else {
             return Ok(());
         };
         if *round_at <= now {
@@ -186,14 +186,14 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             (RepairMessage::Inventory { .. } | RepairMessage::Copies(_), None) => None,
             (RepairMessage::Survey { round }, _) => Some(RepairMessage::Inventory {
                 round,
-                inventory: Box::new(self.stock(&protocol, from).inventory),
+                inventory: Box::new(self.repair_source(&protocol, from).inventory),
             }),
             (RepairMessage::Fetch(wanted), _) => {
-                let Stock { inventory, entries, .. } = self.stock(&protocol, from);
+                let RepairSource { inventory, entries, .. } = self.repair_source(&protocol, from);
                 copies(protocol.rules.layout, &wanted, &inventory.outline, entries.into_iter())
             }
             (RepairMessage::FetchSnapshot(needed), _) => {
-                match self.stock(&protocol, from).snapshot.filter(|(_, base)| base.at >= needed) {
+                match self.repair_source(&protocol, from).snapshot.filter(|(_, base)| base.at >= needed) {
                     Some((snapshot, base)) => {
                         let whole = || self.machine.for_peer_job(&snapshot);
                         self.snapshots.transfers.start(now, from, &snapshot, whole, (protocol.install)(base));
@@ -208,10 +208,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         self.snapshots.packets.extend(response.map(|response| (from, Packet::Repair(response))));
     }
 
-    fn stock(&self, protocol: &Repairable<P>, peer: NodeId) -> Stock {
-        if let Some(Repairing { repair, .. }) = self.repairing.as_deref() {
+    fn repair_source(&self, protocol: &Repairable<P>, peer: NodeId) -> RepairSource {
+        if let Some(RepairState { repair, .. }) = self.repairing.as_deref() {
             let (inventory, snapshot) = (repair.inventory(), repair.snapshot.clone());
-            return Stock { inventory, entries: repair.entries().collect(), snapshot };
+            return RepairSource { inventory, entries: repair.entries().collect(), snapshot };
         }
         let (held, mut outline) = ((protocol.holdings)(&self.protocol, peer), Outline::default());
         let entries = replay(protocol, &mut outline, &held.records);
@@ -229,12 +229,16 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             state: self.applied,
         };
         let snapshot = self.snapshots.newest.clone().zip(held.snapshot);
-        Stock { inventory, entries, snapshot: snapshot.filter(|(snapshot, base)| snapshot.at == base.at) }
+        RepairSource {
+            inventory,
+            entries,
+            snapshot: snapshot.filter(|(snapshot, base)| snapshot.at == base.at),
+        }
     }
 }
 
 /// What a replica can give to a damaged peer.
-struct Stock {
+struct RepairSource {
     inventory: Inventory,
     entries: Vec<Entry>,
     snapshot: Option<(SnapshotRef, Base)>,

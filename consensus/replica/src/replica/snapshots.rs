@@ -11,7 +11,7 @@ use crate::bases::Bases;
 use crate::compaction::Growth;
 use crate::incoming::{ChunkAction, Incoming};
 use crate::mutants::Mutant;
-use crate::retention::Latecomers;
+use crate::retention::LaggingPeers;
 use crate::transfer::{Transfers, WINDOW_CHUNKS};
 use crate::world::{Io, Packet, Piece, TransferId, World};
 
@@ -36,7 +36,7 @@ pub(super) struct Snapshots<P: Protocol> {
     /// The checkpoint that was begun when the snapshot was taken: its position and its records.
     ahead: Option<(Index, Vec<P::Record>)>,
     pub(super) transfers: Transfers<P::Message>,
-    latecomers: Latecomers,
+    lagging_peers: LaggingPeers,
     incoming: Incoming<P::Message>,
     /// The number of pieces that the disk has been given and has not finished.
     pub(super) unstaged: usize,
@@ -68,7 +68,7 @@ impl<P: Protocol> Snapshots<P> {
             checkpoint_due: false,
             ahead: None,
             transfers: Transfers::new(limits.transfer, first_transfer),
-            latecomers: Latecomers::new(limits.transfer.patience),
+            lagging_peers: LaggingPeers::new(limits.transfer.patience),
             incoming: Incoming::new(limits.transfer.patience),
             unstaged: 0,
             packets: Vec::new(),
@@ -131,13 +131,13 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// Tells the protocol which entries the receivers of snapshots still need.
     pub(super) fn retain_for_peers(&mut self, now: Time) {
-        let Snapshots { transfers, latecomers, .. } = &mut self.snapshots;
-        if latecomers.is_empty() && transfers.in_progress().next().is_none()
+        let Snapshots { transfers, lagging_peers, .. } = &mut self.snapshots;
+        if lagging_peers.is_empty() && transfers.in_progress().next().is_none()
             || Mutant::DropsLogBehindTransfer.is_on()
         {
             return;
         }
-        let retention = latecomers.update(now, transfers.in_progress(), || self.protocol.status());
+        let retention = lagging_peers.update(now, transfers.in_progress(), || self.protocol.status());
         self.protocol.retain(retention);
     }
 

@@ -19,7 +19,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     ) -> Result<Option<usize>, Halt> {
         let mut work = 0;
         match special {
-            // The log has started anew; the machine follows with the restore.
+            // The log has restarted; the machine follows with the restore.
             Special::Adopt(_) => self.is_behind = true,
             Special::Stamped { at, stamp, body } => {
                 self.advance(at);
@@ -54,7 +54,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                 self.machine.taken_back();
                 self.applied = at;
                 // The deliveries that they were to see were undone.
-                for read in self.reads.take_fenced() {
+                for read in self.reads.take_confirmed() {
                     refuse_read(&mut self.opener, now, read, Refusal::LeaderChanged, world);
                 }
             }

@@ -9,7 +9,7 @@ use crate::{Application, Cause, Host, Node};
 
 /// A member's view of the cluster and of its own progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct NodeStatus {
     /// Its role.
     pub role: Role,
     /// The leader, possibly itself.
@@ -33,9 +33,9 @@ pub struct Standing {
     pub is_repairing: bool,
 }
 
-impl Default for Standing {
+impl Default for NodeStatus {
     fn default() -> Self {
-        Standing {
+        NodeStatus {
             role: Role::Follower,
             leader: None,
             coordinator: None,
@@ -52,8 +52,8 @@ impl Default for Standing {
 
 /// The last status, and what earlier ones have shown.
 #[derive(Default)]
-pub(crate) struct Observations {
-    pub(crate) standing: Standing,
+pub(crate) struct StatusTracker {
+    pub(crate) status: NodeStatus,
     /// The leader's view of its peers, and the end of its log.
     pub(crate) peers: Vec<Peer>,
     pub(crate) last: u64,
@@ -73,7 +73,7 @@ pub(crate) struct Observations {
     is_open: bool,
 }
 
-impl Observations {
+impl StatusTracker {
     /// The probable cause of a timeout for a client that has waited since `since`.
     pub(crate) fn cause(&self, since: Time, election_timeout: Duration) -> Cause {
         if self.elected_at.is_some_and(|elected| since <= elected && since >= elected - election_timeout * 2)
@@ -88,14 +88,14 @@ impl Observations {
 }
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
-    /// The standing as of the last flush; under load, all but `applied` may be [a moment](crate::Settings::status_interval)
+    /// The status as of the last flush; under load, all but `applied` may be [a moment](crate::Settings::status_interval)
     /// older.
-    pub fn standing(&self) -> Standing {
-        self.seen.standing
+    pub fn status(&self) -> NodeStatus {
+        self.seen.status
     }
 
     pub(crate) fn leads(&self) -> bool {
-        let Standing { leader, role, .. } = self.seen.standing;
+        let NodeStatus { leader, role, .. } = self.seen.status;
         leader == Some(self.id()) && matches!(role, Role::Leader | Role::Primary)
     }
 
@@ -111,14 +111,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             return self.observe(now);
         }
         self.seen.is_stale = true;
-        self.seen.standing.applied = self.replica.applied().0;
+        self.seen.status.applied = self.replica.applied().0;
     }
 
     pub(crate) fn observation_deadline(&self) -> Option<Time> {
-        let Observations { standing, is_stale, next_at, waiting_for_disk, .. } = &self.seen;
-        let stall = waiting_for_disk
-            .filter(|_| !standing.is_disk_stalled)
-            .map(|(_, since)| since + self.stall_after());
+        let StatusTracker { status, is_stale, next_at, waiting_for_disk, .. } = &self.seen;
+        let stall =
+            waiting_for_disk.filter(|_| !status.is_disk_stalled).map(|(_, since)| since + self.stall_after());
         is_stale.then_some(*next_at).or(stall)
     }
 
@@ -126,72 +125,72 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     pub(crate) fn observe(&mut self, now: Time) {
         (self.seen.next_at, self.seen.is_stale) = (now + self.settings.status_interval, false);
         self.outside.has_new_members = false;
-        let status = self.replica.status();
-        let connected = status.members.voters.iter().filter(|id| self.roster.is_connected(now, **id));
-        let has_majority = connected.count() * 2 > status.members.voters.len();
+        let protocol = self.replica.status();
+        let connected = protocol.members.voters.iter().filter(|id| self.roster.is_connected(now, **id));
+        let has_majority = connected.count() * 2 > protocol.members.voters.len();
         self.seen.isolated_since = (!has_majority).then(|| self.seen.isolated_since.unwrap_or(now));
-        let coordinator = self.coordinator(now, &status, has_majority);
+        let coordinator = self.coordinator(now, &protocol, has_majority);
         let is_isolated = self.liveness.is_isolated;
         self.seen.coordinated_at = coordinator.map(|_| now).or(self.seen.coordinated_at);
         let is_failing_over = self.detects_failures()
             && !is_isolated
             && self.seen.coordinated_at.is_some_and(|at| now.since(at) < self.settings.election_timeout);
-        let standing = Standing {
-            role: status.role,
-            leader: status.leader,
+        let status = NodeStatus {
+            role: protocol.role,
+            leader: protocol.leader,
             coordinator,
             is_isolated,
             lacks_leader: coordinator.is_none() && !is_failing_over,
             is_repairing: self.replica.repair_status().is_some(),
-            term: status.term,
-            decided: status.decided.0,
+            term: protocol.term,
+            decided: protocol.decided.0,
             applied: self.replica.applied().0,
             is_disk_stalled: self.is_disk_stalled(now),
         };
-        let before = std::mem::replace(&mut self.seen.standing, standing);
-        (self.seen.peers, self.seen.last) = (status.peers, status.last.0);
-        self.observe_leases(now, standing.leader, standing.term);
-        if (before.leader, before.term) != (standing.leader, standing.term) {
+        let before = std::mem::replace(&mut self.seen.status, status);
+        (self.seen.peers, self.seen.last) = (protocol.peers, protocol.last.0);
+        self.observe_leases(now, status.leader, status.term);
+        if (before.leader, before.term) != (status.leader, status.term) {
             self.liveness.check_at = Time::ZERO;
         }
-        if before.coordinator != standing.coordinator {
+        if before.coordinator != status.coordinator {
             self.on_new_coordinator(now);
         }
-        if before.is_disk_stalled != standing.is_disk_stalled {
-            match standing.is_disk_stalled {
+        if before.is_disk_stalled != status.is_disk_stalled {
+            match status.is_disk_stalled {
                 true => {
                     tracing::warn!(after = ?self.stall_after(), "the disk has stalled; this member is not ready")
                 }
                 false => tracing::info!("the disk has recovered"),
             }
         }
-        self.observe_members(now, status.members);
+        self.observe_members(now, protocol.members);
         if !self.seen.is_open && self.is_open() {
             self.seen.is_open = true;
             if self.replica.opening() == Opening::Alone && P::ORDER == Order::Total {
                 tracing::warn!(
-                    applied = standing.applied,
+                    applied = status.applied,
                     "no quorum at startup; serving serializable reads from local data, which may be stale"
                 );
             }
         }
     }
 
-    fn coordinator(&self, now: Time, status: &Status, has_majority: bool) -> Option<NodeId> {
+    fn coordinator(&self, now: Time, protocol: &Status, has_majority: bool) -> Option<NodeId> {
         match P::COORDINATOR {
-            Coordinator::Leader => status.leader.filter(|leader| !self.liveness.rules_out(*leader)),
+            Coordinator::Leader => protocol.leader.filter(|leader| !self.liveness.rules_out(*leader)),
             Coordinator::Majority if !has_majority => None,
             // Without a total order, each member manages its own revisions and quota.
             Coordinator::Anyone if P::ORDER == Order::Causal => Some(self.id()),
             Coordinator::Majority | Coordinator::Anyone => {
-                let mut voters = status.members.voters.iter().copied();
+                let mut voters = protocol.members.voters.iter().copied();
                 voters.find(|id| self.roster.is_connected(now, *id)).or(Some(self.id()))
             }
         }
     }
 
     fn on_new_coordinator(&mut self, now: Time) {
-        let Standing { coordinator, term, .. } = self.seen.standing;
+        let NodeStatus { coordinator, term, .. } = self.seen.status;
         match (P::COORDINATOR, coordinator) {
             (Coordinator::Leader, Some(leader)) => {
                 self.seen.elected_at = Some(now);
