@@ -16,8 +16,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 use crate::envelope::{Compression, Links};
+use crate::error::flatten;
 use crate::names::{Head, Kind, Object, PART_BYTES};
-use crate::session::flatten;
 use crate::{Bucket, Error, Position, Progress};
 
 /// Parts of a backup's base that are in flight.

@@ -1,5 +1,7 @@
 //! Why a backup cannot be written or read.
 
+use tokio::task::JoinError;
+
 /// An error of the bucket, of an object in it, or of a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -34,4 +36,9 @@ impl Error {
     pub(crate) fn is_loss(&self) -> bool {
         matches!(self, Error::Missing(_) | Error::Damaged { .. })
     }
+}
+
+/// The result of a task, whose panic or cancellation is an error, too.
+pub(crate) fn flatten<T>(outcome: Result<Result<T, Error>, JoinError>) -> Result<T, Error> {
+    outcome.map_err(|error| Error::Other(error.to_string()))?
 }

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 
 use crate::envelope::{Compression, Links};
+use crate::error::flatten;
 use crate::health::Activity;
 use crate::names::{BASES, HEAD, Head, Kind, Object, group};
 use crate::{Backup, Bucket, Error, Position, Source, Timestamp, base, retention};
@@ -296,8 +297,4 @@ impl<'a, S: Source> Session<'a, S> {
         }
         self.pruning.spawn(retention::prune(self.bucket.clone(), base, horizon));
     }
-}
-
-pub(crate) fn flatten<T>(outcome: Result<Result<T, Error>, JoinError>) -> Result<T, Error> {
-    outcome.map_err(|error| Error::Other(error.to_string()))?
 }

@@ -4,10 +4,9 @@ use anyhow::Result;
 use prost::Message;
 use synod_api::Method;
 
-use super::failover::Client;
+use super::connection::{Client, Connection};
 use super::print;
 use super::style::{Format, Style};
-use super::target::Connection;
 
 /// Makes a change, and prints `done`, or for programs the response.
 pub(super) async fn change<M: Message + Default>(

@@ -19,11 +19,11 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
+use super::connection::Connection;
 use super::destination::Destination;
-use super::ends::Ends;
 use super::print::{self, say};
+use super::signals::StopSignals;
 use super::source::{self, AuthComparison, Outdated, Source};
-use super::target::Connection;
 
 /// The interval of status requests to the source.
 const POLL_EVERY: Duration = Duration::from_millis(500);
@@ -66,7 +66,7 @@ pub(super) async fn follow(
 ) -> Result<()> {
     let mut source = Source::connect(connection).await?;
     destination.check_members(&source.members().await?)?;
-    let mut ends = Ends::new()?;
+    let mut signals = StopSignals::new()?;
     let mut migration = Migration {
         connection,
         source,
@@ -78,7 +78,7 @@ pub(super) async fn follow(
     };
     let outcome = tokio::select! {
         outcome = migration.run() => outcome,
-        _ = ends.asked() => Err(anyhow!("interrupted before the change-over; the source is unchanged")),
+        _ = signals.recv() => Err(anyhow!("interrupted before the change-over; the source is unchanged")),
     };
     if outcome.is_ok() {
         say(&format!(
@@ -97,7 +97,7 @@ pub(super) async fn follow(
     if migration.owns_alarm {
         let resumed = tokio::select! {
             resumed = migration.source.stop_writes(AlarmAction::Deactivate) => resumed,
-            _ = ends.asked() => Err(anyhow!("interrupted")),
+            _ = signals.recv() => Err(anyhow!("interrupted")),
         };
         match resumed {
             Ok(()) => say("the source accepts writes again"),

@@ -11,10 +11,10 @@ use synod_client::Client;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::connection::Connection;
 use super::style::Style;
-use super::target::Connection;
 use super::usage::{etcdctl_status, with_status};
-use super::{kv, look, print};
+use super::{kv, poll, print};
 
 /// How long `perf` takes.
 const PERF_TIME: Duration = Duration::from_secs(60);
@@ -239,7 +239,7 @@ async fn data_scale(connection: &Connection, load: &Load, lines: &mut Vec<String
 /// The memory of the member that answers.
 async fn memory(connection: &Connection) -> Result<f64> {
     let client = connection.connect().await?;
-    let figures = look::figures_of(&client).await?;
+    let figures = poll::figures_of(&client).await?;
     figures
         .get("process_resident_memory_bytes")
         .copied()

@@ -7,11 +7,12 @@ use clap::{Args, Subcommand, value_parser};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 
+use super::address::Endpoint;
 use super::change::change;
+use super::connection::Connection;
 use super::print::{self, say};
+use super::selection::{EndpointSelection, all_of, ask_each};
 use super::style::{Format, Style};
-use super::target::{Connection, Endpoint};
-use super::whom::{Whom, all_of, ask_each};
 
 /// `synod compact`
 #[derive(Args)]
@@ -39,18 +40,18 @@ pub struct HashKv {
     #[arg(long, default_value_t = 0, value_parser = value_parser!(i64).range(0..), allow_negative_numbers = true)]
     rev: i64,
     #[command(flatten)]
-    whom: Whom,
+    selection: EndpointSelection,
 }
 
 pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<ExitCode> {
-    let endpoints = hash.whom.endpoints(connection).await?;
+    let endpoints = hash.selection.endpoints(connection).await?;
     if Style::get().is_etcdctl {
         let (answers, error) =
             ask_each(connection, &endpoints, Method::HashKv, &pb::HashKvRequest { revision: hash.rev }).await;
         print_hashes(connection, &answers, "hash revision", |answer| answer.hash_revision)?;
         return error.map_or(Ok(ExitCode::SUCCESS), Err);
     }
-    // Hashes of different revisions are not comparable, and writes go on: find a revision that all members have.
+    // Hashes of different revisions are not comparable, and writes continue: find a revision that all members have.
     let (stand, _) =
         ask_each::<pb::StatusResponse>(connection, &endpoints, Method::Status, &pb::StatusRequest {}).await;
     let revisions = stand.iter().filter_map(|(_, answer)| Some(answer.header.as_ref()?.revision));

@@ -9,13 +9,14 @@ use futures_util::future::join_all;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 
+use super::address::Endpoint;
 use super::cluster::{self, HashKv};
+use super::connection::Connection;
 use super::etcdctl_json::{array, object, string};
 use super::print;
+use super::selection::EndpointSelection;
 use super::status::{self, Asked};
 use super::style::{Format, Style};
-use super::target::{Connection, Endpoint};
-use super::whom::Whom;
 
 /// `synod endpoint`
 #[derive(Subcommand)]
@@ -31,7 +32,7 @@ pub enum EndpointCommand {
 pub(super) async fn run(connection: &Connection, command: &EndpointCommand) -> Result<ExitCode> {
     match command {
         EndpointCommand::Status(asked) => status::of_endpoints(connection, asked).await,
-        EndpointCommand::Health(asked) => health(connection, &asked.whom).await,
+        EndpointCommand::Health(asked) => health(connection, &asked.selection).await,
         EndpointCommand::Hashkv(hash) => cluster::hash_kv(connection, hash).await,
     }
 }
@@ -44,13 +45,13 @@ struct Health {
     error: Option<String>,
 }
 
-async fn health(connection: &Connection, whom: &Whom) -> Result<ExitCode> {
+async fn health(connection: &Connection, selection: &EndpointSelection) -> Result<ExitCode> {
     let check = async |endpoint: Endpoint| {
         let begun = Instant::now();
         let error = commits(connection, &endpoint).await.err().map(|error| format!("{error:#}"));
         Health { endpoint: endpoint.to_string(), took: format!("{:?}", begun.elapsed()), error }
     };
-    let all = join_all(whom.endpoints(connection).await?.into_iter().map(check)).await;
+    let all = join_all(selection.endpoints(connection).await?.into_iter().map(check)).await;
     let is_etcdctl = Style::get().is_etcdctl;
     let is_healthy = all.iter().all(|health| health.error.is_none());
     match (connection.format, Style::get().format) {

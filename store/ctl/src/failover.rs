@@ -1,38 +1,20 @@
-//! Sends a request again, to the next endpoint, when a member refuses it for lack of a quorum.
+//! Sends a request; and again, to the next endpoint, when a member refuses it for lack of a quorum.
 //!
 //! Such a request was certainly not executed, so this is safe for writes, too.
 
-use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use anyhow::Result;
+use prost::Message;
+use synod_api::Method;
+use synod_api::etcdserverpb as pb;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::target::{Connection, Endpoint, PAUSE, timed_out};
+use super::connection::{Client, Connection, PAUSE};
+use super::errors::{explain, no_quorum, timed_out};
 
 /// An attempt starts only with this much time left: one that times out leaves the outcome of a write unknown.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(250);
-
-/// A client that knows which endpoints can take over from its member.
-pub(crate) struct Client {
-    pub(crate) inner: synod_client::Client,
-    /// In the order of the next attempt; the current endpoint is the last.
-    pub(crate) endpoints: Vec<Endpoint>,
-}
-
-impl Deref for Client {
-    type Target = synod_client::Client;
-
-    fn deref(&self) -> &Self::Target {
-        &self.inner
-    }
-}
-
-impl DerefMut for Client {
-    fn deref_mut(&mut self) -> &mut Self::Target {
-        &mut self.inner
-    }
-}
 
 /// The attempts of one request, which share the command timeout.
 pub(crate) struct Failover<'a> {
@@ -72,10 +54,65 @@ impl<'a> Failover<'a> {
     }
 }
 
-/// The error of a request that was refused for lack of a quorum until the timeout.
-pub(crate) fn no_quorum(endpoint: &str, timeout: Duration) -> anyhow::Error {
+impl Connection {
+    /// A read, or another idempotent request.
+    pub(super) async fn ask<M: Message + Default>(
+        &self,
+        client: &mut Client,
+        method: Method,
+        request: &impl Message,
+    ) -> Result<M> {
+        let answer: M =
+            self.call(client, method, request, "").await?.ok_or_else(|| no_answer(client, self.timeout))?;
+        self.limits.check_answer(answer.encoded_len()).map(|()| answer)
+    }
+
+    /// A request that changes the store: without a response, it may have been executed.
+    pub(super) async fn change<M: Message + Default>(
+        &self,
+        client: &mut Client,
+        method: Method,
+        request: &impl Message,
+    ) -> Result<M> {
+        const UNDECIDED: &str = "; whether it was carried out is unknown: read before you try again";
+        let answer = self.call(client, method, request, UNDECIDED).await?;
+        answer.ok_or_else(|| {
+            timed_out(format!("no answer from {} in {:?}{UNDECIDED}", client.endpoint(), self.timeout))
+        })
+    }
+
+    /// Sends a request, again while members have no quorum; `None` if it times out.
+    async fn call<M: Message + Default>(
+        &self,
+        client: &mut Client,
+        method: Method,
+        request: &impl Message,
+        undecided: &str,
+    ) -> Result<Option<M>> {
+        self.limits.check_request(request.encoded_len())?;
+        let mut failover = Failover::new(self);
+        loop {
+            match tokio::time::timeout_at(failover.deadline, client.call(method, request)).await {
+                Ok(Err(error)) if error.is_no_quorum() => failover.next(client).await?,
+                Ok(answer) => return answer.map(Some).map_err(|error| explain(error, undecided)),
+                Err(_) => return Ok(None),
+            }
+        }
+    }
+
+    /// All members with known client URLs.
+    pub(super) async fn members(&self) -> Result<Vec<pb::Member>> {
+        let mut client = self.connect().await?;
+        // The member's local view, so that a cluster without a majority can be inspected.
+        let request = pb::MemberListRequest { linearizable: false };
+        Ok(self.ask::<pb::MemberListResponse>(&mut client, Method::MemberList, &request).await?.members)
+    }
+}
+
+/// The error of a read that has timed out.
+pub(super) fn no_answer(client: &Client, limit: Duration) -> anyhow::Error {
     timed_out(format!(
-        "the member at {endpoint} has no quorum; the request was not carried out (retried for {timeout:?}). \
-         Check that a majority of members is running and that they can reach each other"
+        "no answer from {} in {limit:?}: the member may have no quorum; check that a majority of members is running, or raise --command-timeout",
+        client.endpoint()
     ))
 }

@@ -12,9 +12,10 @@ use clap::{Args, ValueEnum, value_parser};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 
-use super::failover::{Client, Failover};
+use super::connection::{Client, Connection};
+use super::errors::explain;
+use super::failover::Failover;
 use super::style::{Format, Style};
-use super::target::{Connection, explain};
 use super::usage::Usage;
 use super::{print, response};
 

@@ -9,10 +9,10 @@ use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 
 use super::change::change;
+use super::connection::Connection;
 use super::print;
 use super::session::Session;
 use super::style::{Format, Style};
-use super::target::Connection;
 use super::usage::{etcdctl_status, with_status};
 
 /// `synod lease`

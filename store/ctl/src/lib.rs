@@ -3,15 +3,17 @@
 //! A single write is never retried: without a response it is reported as possibly executed. Long-running commands
 //! use `session::Session`, which does retry.
 
+mod address;
 mod backup;
 mod change;
 mod change_over;
 mod check;
 mod cluster;
 mod command_line;
+mod connection;
 mod destination;
 mod endpoint;
-mod ends;
+mod errors;
 mod etcdctl_json;
 mod failover;
 mod kv;
@@ -19,13 +21,13 @@ mod lease;
 mod limits;
 mod lock;
 mod login;
-mod look;
 mod maintenance;
 pub mod member_flags;
 mod migrate;
 mod mirror;
 pub mod names;
 mod options;
+mod poll;
 mod prefixes;
 pub mod print;
 mod progress;
@@ -34,7 +36,9 @@ mod response;
 mod roles;
 mod screen;
 pub mod security;
+mod selection;
 mod session;
+mod signals;
 mod snapshot;
 mod source;
 mod split;
@@ -47,7 +51,6 @@ mod txn;
 mod usage;
 mod users;
 mod watch;
-mod whom;
 pub mod words;
 
 use std::process::ExitCode;
@@ -56,9 +59,10 @@ use anyhow::Result;
 use clap::Subcommand;
 
 pub use self::check::Check;
+use self::connection::Connection;
 pub use self::maintenance::version;
 use self::style::Style;
-use self::target::{Connection, Target};
+use self::target::Target;
 use self::usage::{etcdctl_status, with_status};
 
 /// The client commands.

@@ -29,10 +29,11 @@ use synod_api::etcdserverpb::response_op::Response;
 use synod_api::mvccpb::event::EventType;
 use tokio::process::Child;
 
-use super::ends::{Ends, describe_exit, ended_by};
+use super::connection::Connection;
+use super::errors::refusal;
 use super::session::Session;
+use super::signals::{StopSignals, describe_exit, ended_by};
 use super::style::{Format, Style};
-use super::target::{Connection, refusal};
 use super::usage::{etcdctl_status, with_status};
 use super::{kv, lease, print};
 
@@ -77,23 +78,23 @@ struct Place {
 }
 
 pub(super) async fn lock(connection: &Connection, lock: &Lock) -> Result<ExitCode> {
-    let mut ends = Ends::new()?;
+    let mut signals = StopSignals::new()?;
     let place = Place::take(connection, &lock.name, "", lock.ttl).await?;
-    let outcome = place.hold(connection, &mut ends, &lock.command, &[&place.key]).await;
+    let outcome = place.hold(connection, &mut signals, &lock.command, &[&place.key]).await;
     place.leave(connection).await;
     outcome
 }
 
 pub(super) async fn elect(connection: &Connection, elect: &Elect) -> Result<ExitCode> {
-    let mut ends = Ends::new()?;
+    let mut signals = StopSignals::new()?;
     let Some(value) = &elect.value else {
         return tokio::select! {
             outcome = listen(connection, &elect.name) => outcome,
-            signal = ends.asked() => Ok(stopped_by(signal)),
+            signal = signals.recv() => Ok(stopped_by(signal)),
         };
     };
     let place = Place::take(connection, &elect.name, value, elect.ttl).await?;
-    let outcome = place.hold(connection, &mut ends, &[], &[&place.key, value]).await;
+    let outcome = place.hold(connection, &mut signals, &[], &[&place.key, value]).await;
     place.leave(connection).await;
     outcome
 }
@@ -141,7 +142,7 @@ impl Place {
     async fn hold(
         &self,
         connection: &Connection,
-        ends: &mut Ends,
+        signals: &mut StopSignals,
         command: &[OsString],
         details: &[&String],
     ) -> Result<ExitCode> {
@@ -154,7 +155,7 @@ impl Place {
         let own = tokio::select! {
             reached = self.wait(connection) => reached?,
             error = &mut lost => return Err(error.context("the place in the queue is lost")),
-            signal = ends.asked() => return match is_etcdctl {
+            signal = signals.recv() => return match is_etcdctl {
                 true => Err(anyhow!("context canceled")),
                 false => Ok(ended_by(signal.as_raw())),
             },
@@ -166,7 +167,7 @@ impl Place {
             }
             return tokio::select! {
                 error = &mut lost => Err(error.context("the lock is lost")),
-                signal = ends.asked() => Ok(stopped_by(signal)),
+                signal = signals.recv() => Ok(stopped_by(signal)),
             };
         };
         let mut command = tokio::process::Command::new(program);
@@ -187,7 +188,7 @@ impl Place {
                     return Err(error.context(format!("the lock is lost, and {program} was stopped")));
                 }
                 // Ctrl-C on a terminal reaches the command as well, which then decides when to end.
-                signal = ends.asked() => if signal != Signal::INT { pass(&child, signal) },
+                signal = signals.recv() => if signal != Signal::INT { pass(&child, signal) },
             }
         }
     }

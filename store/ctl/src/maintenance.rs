@@ -11,22 +11,22 @@ use synod_api::etcdserverpb::downgrade_request::DowngradeAction;
 use synod_front::service::ETCD_VERSION;
 
 use super::change::change;
+use super::connection::Connection;
 use super::print;
+use super::selection::EndpointSelection;
 use super::style::Style;
-use super::target::Connection;
 use super::usage::{etcdctl_status, with_status};
-use super::whom::Whom;
 
 /// `synod defrag`
 #[derive(Args)]
 pub struct Defrag {
     #[command(flatten)]
-    whom: Whom,
+    selection: EndpointSelection,
 }
 
 pub(super) async fn defrag(connection: &Connection, defrag: &Defrag) -> Result<ExitCode> {
     let mut code = ExitCode::SUCCESS;
-    for endpoint in defrag.whom.endpoints(connection).await? {
+    for endpoint in defrag.selection.endpoints(connection).await? {
         let begun = Instant::now();
         let asked = async {
             let mut client = connection.connect_at(&endpoint).await?;

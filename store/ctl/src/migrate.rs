@@ -12,13 +12,14 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use synod_etcd_files::folder::{Folder, Until};
+use synod_etcd_files::directory::{MemberDirectory, Until};
 use synod_member::config::usage;
 
+use super::connection::Connection;
 use super::destination::Destination;
 use super::print::{self, say};
 use super::split::FewerMembers;
-use super::target::{Connection, Target};
+use super::target::Target;
 use super::{change_over, command_line};
 
 /// `synod migrate`
@@ -75,7 +76,7 @@ pub(super) async fn run(target: &Target, migrate: &Migrate) -> Result<ExitCode> 
 }
 
 fn read_folder(migrate: &Migrate, path: &Path, destination: &Destination) -> Result<()> {
-    let Some(mut directory) = Folder::find(path) else {
+    let Some(mut directory) = MemberDirectory::find(path) else {
         bail!(
             "{} is not an etcd data directory: it has neither member/snap/db nor a log in member/wal",
             path.display()

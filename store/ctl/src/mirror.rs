@@ -20,11 +20,12 @@ use synod_api::mvccpb::event::EventType;
 use synod_api::mvccpb::{Event, KeyValue};
 use tokio::sync::mpsc::unbounded_channel;
 
+use super::connection::Connection;
 use super::login::Login;
 use super::security::Security;
 use super::session::Session;
 use super::style::Style;
-use super::target::{Connection, Target};
+use super::target::Target;
 use super::{kv, login, print};
 
 /// Keys per page of the first copy.

@@ -13,8 +13,9 @@ use synod_api::synod::usage_request::Order;
 use synod_api::synod::{PrefixUsage, UsageRequest, UsageResponse};
 use synod_front::service::usage::{USAGE_DEPTH, USAGE_DEPTH_MAX, USAGE_RECENT, USAGE_ROWS, USAGE_ROWS_MAX};
 
+use super::connection::Connection;
+use super::errors::refusal;
 use super::style::{Format, Style};
-use super::target::{Connection, refusal};
 use super::{print, response};
 
 /// `synod usage`

@@ -16,7 +16,7 @@ use super::style::{Format, Style};
 
 /// An ANSI colour.
 #[derive(Clone, Copy)]
-pub(super) enum Ink {
+pub(super) enum Colour {
     Bold = 1,
     Red = 31,
     Green = 32,
@@ -58,7 +58,7 @@ pub(super) fn say(text: &str) {
 }
 
 /// Writes a coloured line on a terminal.
-pub(super) fn inked(ink: Ink, bytes: &[u8]) {
+pub(super) fn inked(ink: Colour, bytes: &[u8]) {
     if !io::stdout().is_terminal() {
         return line(bytes);
     }
@@ -73,7 +73,7 @@ pub(super) fn inked(ink: Ink, bytes: &[u8]) {
 pub(super) fn complain(error: &anyhow::Error) {
     let name = if Style::get().is_etcdctl { "Error" } else { "synod" };
     match colours() && io::stderr().is_terminal() {
-        true => eprintln!("\x1b[{}m{name}:\x1b[0m {error:#}", Ink::Red as u8),
+        true => eprintln!("\x1b[{}m{name}:\x1b[0m {error:#}", Colour::Red as u8),
         false => eprintln!("{name}: {error:#}"),
     }
 }
@@ -120,7 +120,7 @@ pub(super) fn pair(pair: &KeyValue) {
         line(response::hexadecimal(&pair.key).as_bytes());
         return line(response::hexadecimal(&pair.value).as_bytes());
     }
-    inked(Ink::Bold, &pair.key);
+    inked(Colour::Bold, &pair.key);
     plain(&pair.value);
 }
 

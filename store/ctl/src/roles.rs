@@ -11,11 +11,10 @@ use synod_api::authpb::permission::Type;
 use synod_api::etcdserverpb as pb;
 
 use super::change::{change, list};
-use super::failover::Client;
+use super::connection::{Client, Connection};
 use super::kv::{Keys, prefix_end};
 use super::print;
 use super::style::{Format, Style};
-use super::target::Connection;
 
 /// `synod role`
 #[derive(Subcommand)]

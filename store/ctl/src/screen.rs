@@ -48,7 +48,7 @@ const GRAPH_LINES: u16 = 16;
 
 /// What is shown: a row for each member, and warnings.
 #[derive(Clone, Default)]
-pub(super) struct Sight {
+pub(super) struct ScreenContent {
     pub(super) rows: Vec<Cells>,
     /// For each row, the calls a second at each poll, the last one at the end.
     pub(super) calls: Vec<Vec<u64>>,
@@ -61,14 +61,14 @@ pub(super) fn members_shown(height: u16) -> usize {
 }
 
 /// Draws the members from the one at `first` on.
-pub(super) fn draw(frame: &mut Frame<'_>, sight: &Sight, first: usize) {
+pub(super) fn draw(frame: &mut Frame<'_>, content: &ScreenContent, first: usize) {
     let area = frame.area();
-    let shown = members_shown(area.height).min(sight.rows.len());
-    let first = first.min(sight.rows.len() - shown);
+    let shown = members_shown(area.height).min(content.rows.len());
+    let first = first.min(content.rows.len() - shown);
     let lines = (shown as u16 + FRAME).min(area.height);
     let [above, below] = Layout::vertical([Constraint::Length(lines), Constraint::Fill(1)]).areas(area);
-    frame.render_widget(table(sight, first..first + shown, area.width), above);
-    graphs(frame, sight, below);
+    frame.render_widget(table(content, first..first + shown, area.width), above);
+    graphs(frame, content, below);
 }
 
 /// The columns that fit into this width, each with its own width.
@@ -103,10 +103,10 @@ fn cut(text: &str, length: u16) -> String {
     }
 }
 
-fn table(sight: &Sight, members: std::ops::Range<usize>, width: u16) -> Table<'_> {
-    let columns = columns(&sight.rows, width);
+fn table(content: &ScreenContent, members: std::ops::Range<usize>, width: u16) -> Table<'_> {
+    let columns = columns(&content.rows, width);
     let coloured = print::colours();
-    let shown = sight.rows[members.clone()].iter().map(|row| {
+    let shown = content.rows[members.clone()].iter().map(|row| {
         let style = match row[ROLE].as_str() {
             "silent" if coloured => Style::new().fg(Color::Red),
             "leads" if coloured => Style::new().fg(Color::Green),
@@ -117,12 +117,12 @@ fn table(sight: &Sight, members: std::ops::Range<usize>, width: u16) -> Table<'_
     let head = Row::new(columns.iter().map(|(column, width)| cut(HEAD[*column].0, *width)));
     let widths = columns.iter().map(|(_, width)| Constraint::Length(*width));
     let mut below = " q ends".to_owned();
-    let all = sight.rows.len();
+    let all = content.rows.len();
     if members.len() < all {
         below += &format!("; ↑↓ {}–{} of {all}", members.start + 1, members.end);
     }
-    if !sight.errors.is_empty() {
-        below += &format!("; {}", sight.errors);
+    if !content.errors.is_empty() {
+        below += &format!("; {}", content.errors);
     }
     Table::new(shown, widths)
         .header(head.style(Style::new().add_modifier(Modifier::BOLD)))
@@ -133,8 +133,8 @@ fn table(sight: &Sight, members: std::ops::Range<usize>, width: u16) -> Table<'_
 }
 
 /// Graphs of the members' calls, below one another as long as they fit, then side by side.
-fn graphs(frame: &mut Frame<'_>, sight: &Sight, area: Rect) {
-    let count = sight.calls.len() as u16;
+fn graphs(frame: &mut Frame<'_>, content: &ScreenContent, area: Rect) {
+    let count = content.calls.len() as u16;
     let (down_max, across_max) = (area.height / GRAPH.0, area.width / GRAPH.1);
     if count == 0 || down_max == 0 || across_max == 0 {
         return;
@@ -142,12 +142,12 @@ fn graphs(frame: &mut Frame<'_>, sight: &Sight, area: Rect) {
     let across = count.div_ceil(down_max).min(across_max);
     let down = count.div_ceil(across).min(down_max);
     let lines = (area.height / down).min(GRAPH_LINES);
-    let most = sight.calls.iter().flatten().copied().max().unwrap_or_default();
+    let most = content.calls.iter().flatten().copied().max().unwrap_or_default();
     let rows = Layout::vertical(vec![Constraint::Length(lines); down.into()]).split(area);
     let places = rows
         .iter()
         .flat_map(|row| Layout::horizontal(vec![Constraint::Fill(1); across.into()]).split(*row).to_vec());
-    for ((place, calls), row) in places.zip(&sight.calls).zip(&sight.rows) {
+    for ((place, calls), row) in places.zip(&content.calls).zip(&content.rows) {
         let inside = usize::from(place.width.saturating_sub(2));
         let title =
             format!(" {}: calls/s, up to {} ", row[0], calls.iter().max().copied().unwrap_or_default());
@@ -193,9 +193,9 @@ mod tests {
             row
         });
         let calls = (0..members).map(|n| (0..300).map(|time| time % 7 * (n as u64 + 1)).collect()).collect();
-        let sight = Sight { rows: rows.collect(), calls, errors: String::new() };
+        let content = ScreenContent { rows: rows.collect(), calls, errors: String::new() };
         let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
-        terminal.draw(|frame| draw(frame, &sight, first)).expect("it draws");
+        terminal.draw(|frame| draw(frame, &content, first)).expect("it draws");
         let cells = terminal.backend().buffer().content();
         cells
             .chunks(width.into())

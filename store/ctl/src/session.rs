@@ -14,9 +14,11 @@ use synod_api::etcdserverpb::watch_request::RequestUnion;
 use synod_client::{CallError, is_token_refusal, login};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use super::failover::Client;
+use super::address::Endpoint;
+use super::connection::{Client, Connection};
+use super::errors::{Refusal, explain};
+use super::failover::no_answer;
 use super::style::Style;
-use super::target::{Connection, Endpoint, Refusal, explain, no_answer};
 
 /// The pause after the first failure; it doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);

@@ -16,9 +16,10 @@ use synod_front::service::SECTOR_BYTES;
 use synod_member::config::{self, Invocation, Settings, usage};
 use synod_member::restore::{self, Hash, Image};
 
+use super::connection::Connection;
+use super::errors::explain;
 use super::print;
 use super::style::{Format, Style};
-use super::target::{Connection, explain};
 use super::usage::Usage;
 use crate::member_flags;
 

@@ -17,9 +17,10 @@ use synod_etcd_files::follow::Follower;
 use synod_etcd_files::image::{self, Hash};
 use tokio::sync::mpsc::UnboundedSender;
 
+use super::connection::Connection;
+use super::errors::refusal;
 use super::print::{self, say};
 use super::session::Session;
-use super::target::{Connection, refusal};
 
 /// The alarm that stops writes carries this number in place of a member id: "synod" in ASCII.
 const MARK: u64 = 0x73_796e_6f64;

@@ -9,16 +9,17 @@ use synod_api::etcdserverpb as pb;
 use synod_backup::STANDBY;
 use synod_front::service::StatusExtension;
 
+use super::address::Endpoint;
+use super::connection::Connection;
+use super::selection::{EndpointSelection, all_of, ask_each};
 use super::style::{Format, Style};
-use super::target::{Connection, Endpoint};
-use super::whom::{Whom, all_of, ask_each};
 use super::{print, response};
 
 /// The endpoints to ask.
 #[derive(Args)]
 pub struct Asked {
     #[command(flatten)]
-    pub(super) whom: Whom,
+    pub(super) selection: EndpointSelection,
 }
 
 type Answer = (String, pb::StatusResponse);
@@ -30,7 +31,7 @@ pub(super) async fn run(connection: &Connection, asked: &Asked) -> Result<ExitCo
     let row = |(endpoint, answer): Answer| {
         let mut row =
             vec![endpoint, print::hex(member(&answer)), answer.version.clone(), print::size(answer.db_size)];
-        row.extend(standing(&answer));
+        row.extend(raft_columns(&answer));
         row.push(answer.errors.join(" "));
         row
     };
@@ -103,7 +104,7 @@ pub(super) async fn of_endpoints(connection: &Connection, asked: &Asked) -> Resu
         row.extend([answer.version.clone(), answer.storage_version.clone()]);
         row.extend([answer.db_size, answer.db_size_in_use].map(print::size));
         row.extend([format!("{unused}%"), print::size(answer.db_size_quota)]);
-        row.extend(standing(&answer));
+        row.extend(raft_columns(&answer));
         let downgrade = answer.downgrade_info.unwrap_or_default();
         row.extend([answer.errors.join(", "), downgrade.target_version, downgrade.enabled.to_string()]);
         row
@@ -123,7 +124,7 @@ fn member(answer: &pb::StatusResponse) -> u64 {
 }
 
 /// Whether it leads, whether it is a learner, its term, and how far its log and its store are.
-fn standing(answer: &pb::StatusResponse) -> [String; 5] {
+fn raft_columns(answer: &pb::StatusResponse) -> [String; 5] {
     let leads = answer.leader == member(answer);
     let numbers = [answer.raft_term, answer.raft_index, answer.raft_applied_index];
     let [term, index, applied] = numbers.map(|number| number.to_string());
@@ -132,7 +133,7 @@ fn standing(answer: &pb::StatusResponse) -> [String; 5] {
 
 /// Asks the endpoints; a success if all have answered.
 async fn ask(connection: &Connection, asked: &Asked) -> Result<(Vec<Answer>, ExitCode)> {
-    let endpoints = asked.whom.endpoints(connection).await?;
+    let endpoints = asked.selection.endpoints(connection).await?;
     let (answers, _) = ask_each(connection, &endpoints, Method::Status, &pb::StatusRequest {}).await;
     let code = all_of(answers.len(), &endpoints);
     Ok((answers, code))

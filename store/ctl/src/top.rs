@@ -17,12 +17,13 @@ use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
 use synod_api::etcdserverpb as pb;
 use tokio::sync::{mpsc, watch};
 
-use super::ends::{Ends, ended_by};
-use super::look::{Look, look_at};
+use super::address::Endpoint;
+use super::connection::Connection;
+use super::poll::{PollResult, look_at};
 use super::print;
-use super::screen::{self, Cells, HEAD, ROLE, Sight};
+use super::screen::{self, Cells, HEAD, ROLE, ScreenContent};
+use super::signals::{StopSignals, ended_by};
 use super::style::Format;
-use super::target::{Connection, Endpoint};
 
 /// The polls that a graph may show: more than a terminal has columns.
 const POLLS_KEPT: usize = 500;
@@ -45,11 +46,11 @@ pub(super) async fn run(connection: &Connection, top: &Top) -> Result<ExitCode> 
     let every = Duration::from_secs_f64(top.every);
     if top.once {
         let mut cluster = Cluster::default();
-        cluster.look(&connection.endpoints).await;
+        cluster.poll(&connection.endpoints).await;
         tokio::time::sleep(every).await;
-        let sight = cluster.look(&connection.endpoints).await;
-        let silent = sight.rows.iter().any(|row| row[ROLE] == "silent");
-        write(connection, sight);
+        let content = cluster.poll(&connection.endpoints).await;
+        let silent = content.rows.iter().any(|row| row[ROLE] == "silent");
+        write(connection, content);
         return Ok(if silent { ExitCode::FAILURE } else { ExitCode::SUCCESS });
     }
     if !std::io::stdout().is_terminal() {
@@ -58,20 +59,20 @@ pub(super) async fn run(connection: &Connection, top: &Top) -> Result<ExitCode> 
     if std::env::var_os("TERM").is_none_or(|name| name == "dumb") {
         bail!("this terminal does not support full-screen output (see TERM); --once prints one table");
     }
-    let mut ends = Ends::new()?;
+    let mut signals = StopSignals::new()?;
     let mut terminal = ratatui::try_init().context("the terminal cannot be used")?;
-    let outcome = show(connection, every, &mut terminal, &mut ends).await;
+    let outcome = show(connection, every, &mut terminal, &mut signals).await;
     ratatui::restore();
     outcome
 }
 
 /// Prints one table, or a JSON object for each member.
-fn write(connection: &Connection, sight: Sight) {
+fn write(connection: &Connection, content: ScreenContent) {
     let head = HEAD.map(|(name, _)| name);
     if connection.format != Format::Json {
-        return print::table(&head, sight.rows.into_iter().map(Vec::from).collect());
+        return print::table(&head, content.rows.into_iter().map(Vec::from).collect());
     }
-    for row in sight.rows {
+    for row in content.rows {
         let row: serde_json::Map<_, _> =
             head.iter().zip(row).map(|(name, cell)| ((*name).to_owned(), cell.into())).collect();
         print::say(&serde_json::Value::from(row).to_string());
@@ -83,13 +84,13 @@ async fn show(
     connection: &Connection,
     every: Duration,
     terminal: &mut DefaultTerminal,
-    ends: &mut Ends,
+    signals: &mut StopSignals,
 ) -> Result<ExitCode> {
-    let (sender, mut sights) = watch::channel(Sight::default());
-    let mut looking = pin!(async {
+    let (sender, mut sights) = watch::channel(ScreenContent::default());
+    let mut polling = pin!(async {
         let mut cluster = Cluster::default();
         loop {
-            sender.send_replace(cluster.look(&connection.endpoints).await);
+            sender.send_replace(cluster.poll(&connection.endpoints).await);
             tokio::time::sleep(every).await;
         }
     });
@@ -104,19 +105,19 @@ async fn show(
     });
     let mut first = 0;
     loop {
-        let sight = sights.borrow_and_update().clone();
+        let content = sights.borrow_and_update().clone();
         let shown = screen::members_shown(terminal.size()?.height);
-        first = first.min(sight.rows.len().saturating_sub(shown));
-        terminal.draw(|frame| screen::draw(frame, &sight, first))?;
+        first = first.min(content.rows.len().saturating_sub(shown));
+        terminal.draw(|frame| screen::draw(frame, &content, first))?;
         tokio::select! {
-            () = &mut looking => {}
+            () = &mut polling => {}
             changed = sights.changed() => changed?,
             event = events.recv() => match event {
                 // The terminal's size may have changed.
                 Some(event) if !is_end(&event) => first = scrolled(&event, first, shown),
                 _ => return Ok(ExitCode::SUCCESS),
             },
-            signal = ends.asked() => return Ok(ended_by(signal.as_raw())),
+            signal = signals.recv() => return Ok(ended_by(signal.as_raw())),
         }
     }
 }
@@ -145,46 +146,46 @@ struct Cluster {
     members: Vec<pb::Member>,
     /// The member ids by endpoint.
     ids: BTreeMap<Endpoint, u64>,
-    looks: BTreeMap<Endpoint, Look>,
+    polls: BTreeMap<Endpoint, PollResult>,
     /// The calls a second at the last polls.
     calls: BTreeMap<Endpoint, Vec<u64>>,
 }
 
 impl Cluster {
     /// Polls these endpoints, and all members that are at none of them.
-    async fn look(&mut self, given: &[Endpoint]) -> Sight {
+    async fn poll(&mut self, given: &[Endpoint]) -> ScreenContent {
         let mut all = given.to_vec();
-        let mut looks = look_at(given).await;
-        self.learn(&looks);
+        let mut polls = look_at(given).await;
+        self.learn(&polls);
         let others =
             self.members.iter().filter(|member| !all.iter().any(|at| self.id(at) == Some(member.id)));
         let others: Vec<Endpoint> = others.filter_map(reached_at).filter(|at| !all.contains(at)).collect();
-        looks.append(&mut look_at(&others).await);
+        polls.append(&mut look_at(&others).await);
         all.extend(others);
-        self.learn(&looks);
+        self.learn(&polls);
         for at in &all {
             let rate =
-                looks.get(at).and_then(|look| rate(self.looks.get(at), look, "grpc_server_handled_total"));
+                polls.get(at).and_then(|poll| rate(self.polls.get(at), poll, "grpc_server_handled_total"));
             let calls = self.calls.entry(at.clone()).or_default();
             calls.push(rate.map_or(0, |rate| rate.round() as u64));
             calls.drain(..calls.len().saturating_sub(POLLS_KEPT));
         }
         let calls = all.iter().map(|at| self.calls[at].clone()).collect();
-        let rows = all.iter().map(|at| self.row(at, self.looks.get(at), looks.get(at)));
+        let rows = all.iter().map(|at| self.row(at, self.polls.get(at), polls.get(at)));
         // They already count for the majority.
         let unstarted = self.members.iter().filter(|member| member.client_urls.is_empty()).map(unstarted);
         let rows = rows.chain(unstarted).collect();
         let errors: Vec<&str> =
-            looks.values().flat_map(|look| &look.status.errors).map(String::as_str).collect();
+            polls.values().flat_map(|poll| &poll.status.errors).map(String::as_str).collect();
         let errors = errors.join("; ");
-        self.looks = looks;
-        Sight { rows, calls, errors }
+        self.polls = polls;
+        ScreenContent { rows, calls, errors }
     }
 
-    fn learn(&mut self, looks: &BTreeMap<Endpoint, Look>) {
-        self.ids.extend(looks.iter().map(|(endpoint, look)| (endpoint.clone(), look.id())));
-        if let Some(look) = looks.values().find(|look| !look.members.is_empty()) {
-            self.members.clone_from(&look.members);
+    fn learn(&mut self, polls: &BTreeMap<Endpoint, PollResult>) {
+        self.ids.extend(polls.iter().map(|(endpoint, poll)| (endpoint.clone(), poll.id())));
+        if let Some(poll) = polls.values().find(|poll| !poll.members.is_empty()) {
+            self.members.clone_from(&poll.members);
         }
     }
 
@@ -194,7 +195,7 @@ impl Cluster {
         self.ids.get(endpoint).copied().or_else(|| says().map(|member| member.id))
     }
 
-    fn row(&self, endpoint: &Endpoint, before: Option<&Look>, now: Option<&Look>) -> Cells {
+    fn row(&self, endpoint: &Endpoint, before: Option<&PollResult>, now: Option<&PollResult>) -> Cells {
         let nothing = || "-".to_owned();
         let id = self.id(endpoint);
         let member = self.members.iter().find(|member| Some(member.id) == id);
@@ -202,36 +203,36 @@ impl Cluster {
         let name = name.unwrap_or_else(|| endpoint.to_string());
         let mut row = std::array::from_fn(|_| nothing());
         (row[0], row[1], row[2]) = (name, endpoint.to_string(), id.map_or_else(nothing, print::hex));
-        let Some(look) = now else {
+        let Some(poll) = now else {
             row[ROLE] = "silent".to_owned();
             return row;
         };
-        let gained = |name: &str| gained(before, look, name);
-        let rate = |name: &str| rate(before, look, name);
+        let gained = |name: &str| gained(before, poll, name);
+        let rate = |name: &str| rate(before, poll, name);
         let whole = |figure: Option<f64>| figure.map_or_else(nothing, |figure| format!("{figure:.0}"));
         let millis = |seconds: Option<f64>| seconds.map_or_else(nothing, |s| format!("{:.2} ms", s * 1e3));
         let role = match () {
-            () if look.status.is_learner => "learns",
-            () if look.status.leader == look.id() => "leads",
-            () if look.status.leader == 0 => "alone",
+            () if poll.status.is_learner => "learns",
+            () if poll.status.leader == poll.id() => "leads",
+            () if poll.status.leader == 0 => "alone",
             () => "follows",
         };
         let sync = gained("etcd_disk_wal_fsync_duration_seconds_count").filter(|syncs| *syncs > 0.0);
         let sync = sync.and_then(|syncs| Some(gained("etcd_disk_wal_fsync_duration_seconds_sum")? / syncs));
         let cells = [
             role.to_owned(),
-            look.status.raft_term.to_string(),
-            look.status.raft_index.to_string(),
-            look.status.raft_applied_index.to_string(),
+            poll.status.raft_term.to_string(),
+            poll.status.raft_index.to_string(),
+            poll.status.raft_applied_index.to_string(),
             whole(rate("grpc_server_handled_total")),
             whole(rate("etcd_server_proposals_committed_total")),
-            millis(look.read.map(|read| read.as_secs_f64())),
+            millis(poll.read.map(|read| read.as_secs_f64())),
             millis(sync),
             rate("etcd_network_peer_sent_bytes_total").map_or_else(nothing, |rate| print::size(rate as i64)),
-            whole(look.figures.get("etcd_debugging_mvcc_watcher_total").copied()),
-            print::size(look.status.db_size),
-            whole(look.figures.get("etcd_debugging_mvcc_keys_total").copied()),
-            look.figures
+            whole(poll.figures.get("etcd_debugging_mvcc_watcher_total").copied()),
+            print::size(poll.status.db_size),
+            whole(poll.figures.get("etcd_debugging_mvcc_keys_total").copied()),
+            poll.figures
                 .get("process_resident_memory_bytes")
                 .map_or_else(nothing, |bytes| print::size(*bytes as i64)),
             rate("process_cpu_seconds_total").map_or_else(nothing, |share| format!("{:.1} %", share * 100.0)),
@@ -242,12 +243,12 @@ impl Cluster {
 }
 
 /// By how much a metric has grown since the last poll; `None` if there was none, or if the metric is missing.
-fn gained(before: Option<&Look>, now: &Look, name: &str) -> Option<f64> {
+fn gained(before: Option<&PollResult>, now: &PollResult, name: &str) -> Option<f64> {
     Some((now.figures.get(name)? - before?.figures.get(name)?).max(0.0))
 }
 
 /// The same for each second.
-fn rate(before: Option<&Look>, now: &Look, name: &str) -> Option<f64> {
+fn rate(before: Option<&PollResult>, now: &PollResult, name: &str) -> Option<f64> {
     Some(gained(before, now, name)? / now.at.duration_since(before?.at).as_secs_f64())
 }
 

@@ -25,9 +25,9 @@ use synod_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion
 use synod_api::etcdserverpb::request_op::Request;
 use synod_api::etcdserverpb::response_op::Response;
 
+use super::connection::Connection;
 use super::quoting::{word, words};
 use super::style::{Format, Style};
-use super::target::Connection;
 use super::usage::{etcdctl_status, with_status};
 use super::{kv, print};
 

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use synod_front::values::ConfigError;
 
+use super::errors::Refusal;
 use super::style::Style;
-use super::target::Refusal;
 
 /// An error of the command line that only a command can find.
 #[derive(Debug, thiserror::Error)]

@@ -9,10 +9,9 @@ use synod_api::authpb::UserAddOptions;
 use synod_api::etcdserverpb as pb;
 
 use super::change::{change, list};
-use super::failover::Client;
+use super::connection::{Client, Connection};
 use super::login::{ask, ask_twice};
 use super::style::{Format, Style};
-use super::target::Connection;
 use super::{print, roles};
 
 /// The user and the role that authentication needs.

@@ -18,14 +18,14 @@ use synod_api::mvccpb::event::EventType;
 use synod_api::mvccpb::{Event, KeyValue};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::ends::describe_exit;
+use super::connection::Connection;
 use super::kv::Keys;
-use super::print::{self, Ink};
+use super::print::{self, Colour};
 use super::quoting::words;
 use super::response;
 use super::session::Session;
+use super::signals::describe_exit;
 use super::style::{Format, Style};
-use super::target::Connection;
 use super::usage::{etcdctl_status, with_status};
 
 /// A longer value is passed to the command by standard input only, because systems limit the size of variables.
@@ -190,8 +190,8 @@ fn print_events(connection: &Connection, watch: &Watch, answer: &pb::WatchRespon
     for events in answer.events.chunks(if is_etcdctl { usize::MAX } else { 1 }) {
         for event in events.iter().filter(|_| !json) {
             match event.r#type() {
-                EventType::Put => print::inked(Ink::Green, b"PUT"),
-                EventType::Delete => print::inked(Ink::Red, b"DELETE"),
+                EventType::Put => print::inked(Colour::Green, b"PUT"),
+                EventType::Delete => print::inked(Colour::Red, b"DELETE"),
             }
             event.prev_kv.iter().chain(&event.kv).for_each(print::pair);
         }

@@ -39,7 +39,7 @@ pub struct Contents {
     pub term: u64,
     /// What all members of the cluster understand, as `3.6.0`; empty: not known.
     pub cluster_version: String,
-    /// The version that members are being taken back to, if any.
+    /// The version that members are being rolled back to, if any.
     pub downgrade: Option<String>,
     /// Which version's storage this is, as `3.6.0`; empty: 3.5 or older.
     pub storage_version: String,

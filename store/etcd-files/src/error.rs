@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-/// Why a file or folder cannot be used.
+/// Why a file or directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The system said no, or the file ended early.

@@ -1,7 +1,7 @@
 //! A store that follows a running etcd cluster: it begins with a snapshot, and applies watch events after that.
 //!
 //! Every write raises etcd's revision by one, and a watch of all keys reports all changes of a write in their order. So the
-//! store applies each write anew and gets the same revisions and versions; HashKV shows that it did. Events say nothing of
+//! store applies each write again and gets the same revisions and versions; HashKV shows that it did. Events say nothing of
 //! leases, compactions and users: those are told separately.
 
 use std::collections::BTreeSet;

@@ -33,7 +33,8 @@ const SECTOR_BYTES: u64 = 512;
 pub enum Hash {
     /// It must be there, and right.
     Checked,
-    /// It need not be there, and is not looked at (`--skip-hash-check`): for a storage file that was copied out of a data folder.
+    /// It need not be there, and is not looked at (`--skip-hash-check`): for a storage file that was copied out of a
+    /// data directory.
     Skipped,
 }
 

@@ -1,7 +1,7 @@
 //! etcd's files, in and out.
 //!
 //! - [`image`]: snapshots as `etcdctl snapshot save` leaves them: opened, checked, read into a store, and made from one piece by piece
-//! - [`folder`]: a member's data folder: recognised, read, and brought to where the member would be after its restart
+//! - [`directory`]: a member's data directory: recognised, read, and brought to where the member would be after its restart
 //! - [`follow`]: a store that follows a running cluster
 //! - [`contents`]: what is in them apart from the versions of keys, in plain terms
 //! - [`bolt`]: the storage file below both: pages and B+ trees; `schema`: which of its buckets holds what
@@ -21,8 +21,8 @@
 mod auth;
 pub mod bolt;
 pub mod contents;
+pub mod directory;
 mod error;
-pub mod folder;
 pub mod follow;
 pub mod image;
 mod log;

@@ -33,7 +33,7 @@ const LENGTH_BYTES: usize = 8;
 const RECORD_BYTES_MAX: u64 = 2 << 30;
 
 /// What the log says at one place.
-pub(crate) enum Said {
+pub(crate) enum LogItem {
     /// Whose log it is.
     Metadata(Metadata),
     /// An entry; a later one of the same index takes its place and that of all behind it.
@@ -57,15 +57,15 @@ struct Segment {
 
 impl Log {
     /// Finds the files; nothing when there is none.
-    pub(crate) fn find(folder: &Path) -> Result<Option<Log>, Error> {
-        let entries = match std::fs::read_dir(folder) {
+    pub(crate) fn find(directory: &Path) -> Result<Option<Log>, Error> {
+        let entries = match std::fs::read_dir(directory) {
             Ok(entries) => entries,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(Error::Io(error).within(folder)),
+            Err(error) => return Err(Error::Io(error).within(directory)),
         };
         let mut files = Vec::new();
         for entry in entries {
-            let path = entry.map_err(|error| Error::Io(error).within(folder))?.path();
+            let path = entry.map_err(|error| Error::Io(error).within(directory))?.path();
             if let Some((sequence, first)) = path.file_name().and_then(|name| numbers_of(name.to_str()?)) {
                 files.push((sequence, Segment { path, first }));
             }
@@ -86,7 +86,7 @@ impl Log {
     pub(crate) fn read(
         &self,
         index: Option<u64>,
-        mut each: impl FnMut(Said) -> Result<(), Error>,
+        mut each: impl FnMut(LogItem) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let from = match index {
             None => 0,
@@ -121,7 +121,7 @@ fn read_file(
     path: &Path,
     is_last: bool,
     crc: &mut u32,
-    each: &mut impl FnMut(Said) -> Result<(), Error>,
+    each: &mut impl FnMut(LogItem) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let file = File::open(path)?;
     let length = file.metadata()?.len();
@@ -178,10 +178,10 @@ fn read_file(
                 };
             }
             let said = match record.kind {
-                METADATA => Message::decode(record.data).map(Said::Metadata),
-                ENTRY => Message::decode(record.data).map(Said::Entry),
-                STATE => Message::decode(record.data).map(Said::State),
-                SNAPSHOT => Message::decode(record.data).map(Said::Snapshot),
+                METADATA => Message::decode(record.data).map(LogItem::Metadata),
+                ENTRY => Message::decode(record.data).map(LogItem::Entry),
+                STATE => Message::decode(record.data).map(LogItem::State),
+                SNAPSHOT => Message::decode(record.data).map(LogItem::Snapshot),
                 other => return Err(wrong(format!("a record of unknown kind {other}"))),
             };
             let said = said.map_err(|error| wrong(format!("a record's data is corrupt: {error}")))?;

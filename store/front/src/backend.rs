@@ -109,7 +109,7 @@ pub trait Backend: Send + Sync + 'static {
     fn reach(&self, places: Vec<Place>) -> impl Future<Output = Result<(), Failure>> + Send;
 
     /// The member's role, leader, term and log positions. Cheap: read for every response header.
-    fn standing(&self) -> Standing;
+    fn status(&self) -> MemberStatus;
 
     /// Proposes a command; `waiter` gets the result of applying it.
     fn submit(&self, op: Op, waiter: Waiter);
@@ -127,8 +127,8 @@ pub trait Backend: Send + Sync + 'static {
     }
 
     /// Waits until the store includes every write acknowledged by any member before the call (a linearizable read's
-    /// fence). Concurrent fences share one round.
-    fn fence(&self) -> impl Future<Output = Result<(), Failure>> + Send;
+    /// read barrier). Concurrent read barriers share one round.
+    fn read_barrier(&self) -> impl Future<Output = Result<(), Failure>> + Send;
 
     /// Waits until this member has freed the memory of everything compacted at `revision`.
     fn compacted(&self, revision: i64) -> impl Future<Output = Result<(), Failure>> + Send;
@@ -159,7 +159,7 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Whether there has been no leader for longer than a failover should take.
     fn lacks_leader(&self) -> bool {
-        self.standing().coordinator.is_none()
+        self.status().coordinator.is_none()
     }
 
     /// Resolves once this member reaches neither a leader nor a quorum.
@@ -177,7 +177,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns unused disk space to the file system, where the store can; waits until it is done.
     fn defragment(&self) -> impl Future<Output = Result<(), Failure>> + Send;
 
-    /// The current coordinator and its changes; see [`Standing::coordinator`].
+    /// The current coordinator and its changes; see [`MemberStatus::coordinator`].
     fn coordinator(&self) -> watch::Receiver<Option<NodeId>>;
 
     /// Takes a consistent snapshot of the state, to be read in pieces while the replica goes on applying.
@@ -269,7 +269,7 @@ pub struct Identity {
 
 /// A member's view of the cluster and its own progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct MemberStatus {
     /// Its role.
     pub role: Role,
     /// The leader, possibly itself.

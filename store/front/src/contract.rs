@@ -210,9 +210,9 @@ impl Contract {
         Status::new(Code::FailedPrecondition, sentence)
     }
 
-    /// Whether the protocol has a total order, which fences for linearizable reads need.
+    /// Whether the protocol has a total order, which read barriers for linearizable reads need.
     #[must_use]
-    pub fn has_fences(&self) -> bool {
+    pub fn has_read_barriers(&self) -> bool {
         !matches!(self.offer.linearizable, Cell::No(_))
     }
 }

@@ -173,8 +173,8 @@ pub struct Metrics {
     /// Failed `/health` checks.
     pub health_failures: AtomicU64,
     checks: Mutex<HashMap<(&'static str, &'static str), [u64; 2], RandomState>>,
-    /// Fences refused or timed out.
-    pub fences_failed: AtomicU64,
+    /// Read barriers refused or timed out.
+    pub read_barriers_failed: AtomicU64,
     /// Leases renewed through this member.
     pub leases_renewed: AtomicU64,
     /// Proposals in flight.
@@ -207,7 +207,7 @@ impl Metrics {
             health_successes: AtomicU64::new(0),
             health_failures: AtomicU64::new(0),
             checks: Mutex::default(),
-            fences_failed: AtomicU64::new(0),
+            read_barriers_failed: AtomicU64::new(0),
             leases_renewed: AtomicU64::new(0),
             proposals_pending: AtomicU64::new(0),
             proposals_failed: AtomicU64::new(0),
@@ -343,7 +343,7 @@ impl Metrics {
         }
         unlabelled! { page;
             /// The total number of failed read indexes seen.
-            counter "etcd_server_read_indexes_failed_total" = self.fences_failed.load(Relaxed);
+            counter "etcd_server_read_indexes_failed_total" = self.read_barriers_failed.load(Relaxed);
             /// The current number of pending proposals to commit.
             gauge "etcd_server_proposals_pending" = self.proposals_pending.load(Relaxed);
             /// The total number of failed proposals seen.

@@ -17,13 +17,11 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use smallvec::SmallVec;
 pub(crate) use synod_values::Rev;
 use synod_values::{Files, Values};
 
-use crate::error::OpError;
-use crate::holes::Copier;
 use crate::record::KeyValue;
 use crate::version::Header;
 pub(crate) use crate::version::{Accounts, Record, mix, tombstone_size, version_size};
@@ -134,18 +132,6 @@ impl Arena {
     /// The encoded pair of a version without a copy, if it is whole and its chunk is sealed.
     pub(crate) fn shared_pair(&self, at: At) -> Option<Bytes> {
         Some(self.chunks[at.chunk() as usize].as_ref()?.slice_ref(self.record(at).inline()?))
-    }
-
-    /// Appends the record that a version has with its value, waiting for the disk as `copier` does.
-    pub(crate) fn put_whole_record(
-        &self,
-        record: &Record<'_>,
-        copier: &mut Copier,
-        out: &mut BytesMut,
-    ) -> Result<(), OpError> {
-        record.put_whole_header(out);
-        copier.put(self, record, out);
-        copier.check()
     }
 
     /// The main revision of the last version that was appended.

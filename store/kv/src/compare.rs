@@ -8,7 +8,7 @@ use crate::arena::Record;
 use crate::error::OpError;
 use crate::leaf::Leaf;
 use crate::op::{Compare, CompareResult, CompareTarget};
-use crate::operands::Prefetched;
+use crate::prefetched::Prefetched;
 use crate::view::View;
 
 /// Gives the value of a stub.

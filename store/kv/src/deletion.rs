@@ -3,26 +3,12 @@
 //! Applying it only reserves the revisions of its tombstones and adds a [`Deletion`] to the view, which *hides* the
 //! deleted versions from every read (`live`). The steps then write the same records, at the same places in the history,
 //! as an immediate deletion would have. So no result depends on how far a replica has come, or on whether it defers at
-//! all. Whatever reads the whole history (hashes, snapshots, exports) works on a [completed](View::completed) copy.
+//! all. Whatever reads the whole history (hashes, snapshots, exports) works on a [completed](crate::view::View::completed) copy.
 //!
 //! Deletions are completed in the order of their revisions. Until the last one is, no version is removed or moved.
 
-use std::borrow::Cow;
-use std::collections::BTreeSet;
-use std::ops::Bound;
-
-use crate::arena::{Accounts, CHUNK_BYTES, Record, Rev};
-use crate::index::Place;
-use crate::interval::{Interval, successor};
-use crate::view::View;
-use crate::weight::Weight;
-
-/// Keys that a deletion removes at once; with more, its tombstones are written in steps between other work.
-pub(crate) const DELETED_AT_ONCE_MAX: usize = 1024;
-/// Bytes of values that a deletion removes at once, because replies and watch events may copy them.
-const DELETED_AT_ONCE_BYTES_MAX: u64 = 4 << 20;
-/// Deletions whose tombstones are still to be written; further ones are executed at once, because reads check each.
-const DEFERRED_MAX: usize = 1024;
+use crate::arena::{Record, Rev};
+use crate::interval::Interval;
 
 /// A deletion whose tombstones are not all written.
 #[derive(Clone, Debug)]
@@ -44,77 +30,7 @@ impl Deletion {
     }
 
     /// As [`Deletion::hides`], for a key within the interval.
-    fn deletes(&self, record: &Record<'_>) -> bool {
+    pub(crate) fn deletes(&self, record: &Record<'_>) -> bool {
         !record.tombstone && record.rev() < self.rev && (self.lease == 0 || self.lease == record.lease())
-    }
-}
-
-/// A tombstone of a deferred deletion that was just written.
-pub(crate) struct Tombstone<'a> {
-    pub(crate) accounts: Accounts,
-    /// The version that it deletes.
-    pub(crate) deleted: Record<'a>,
-    /// The main revision of the key's next version, if it was put again since.
-    pub(crate) next_main: Option<i64>,
-}
-
-impl View {
-    /// Whether a deletion of this weight is deferred, if `keys_max` keys may be deleted at once.
-    pub(crate) fn defers(&self, weight: Weight, keys_max: usize) -> bool {
-        let is_large = weight.keys > keys_max || weight.bytes > DELETED_AT_ONCE_BYTES_MAX;
-        is_large && self.deletions.len() < DEFERRED_MAX
-    }
-
-    /// This view with all tombstones written. Takes as long as the deletions: not for the thread that applies commands.
-    pub(crate) fn completed(&self) -> Cow<'_, View> {
-        let mut view = Cow::Borrowed(self);
-        while !view.deletions.is_empty() {
-            view.to_mut().write_tombstones(usize::MAX, None, |_| {});
-        }
-        view
-    }
-
-    /// Writes one chunk of tombstones for the oldest deletion, looking at `budget` keys at most. These are taken from
-    /// `candidates`, the keys of a revoked lease, or else from the index.
-    pub(crate) fn write_tombstones(
-        &mut self,
-        budget: usize,
-        mut candidates: Option<&mut BTreeSet<Box<[u8]>>>,
-        mut written: impl FnMut(Tombstone<'_>),
-    ) {
-        let View { arena, index, deletions, .. } = self;
-        let Some(deletion) = deletions.front_mut() else { return };
-        let position = arena.position_of(deletion.rev);
-        let mut place = index.lower_bound(arena, Bound::Included(&deletion.keys.from));
-        let mut key = Vec::new();
-        arena.begin_move();
-        for _ in 0..budget.max(1) {
-            if let Some(candidates) = &mut candidates {
-                let next = candidates.pop_first().expect("the lease has all keys that are left");
-                place = index.find_near(arena, &next, place).expect("no key is removed during a deletion");
-            }
-            let slot = index.slot(place);
-            key.clear();
-            key.extend_from_slice(arena.record(slot.head).key());
-            if let Some((earlier, deleted)) = slot.last_before(arena, deletion.rev)
-                && deletion.deletes(&arena.record(deleted))
-            {
-                let next_main = slot.main_of(arena, earlier + 1);
-                let (at, accounts) = arena.insert_tombstone(deletion.rev, &key);
-                index.insert_tombstone(arena, place, earlier + 1, deletion.rev.main, at);
-                written(Tombstone { accounts, deleted: arena.record(deleted), next_main });
-                deletion.rev.sub += 1;
-                deletion.left -= 1;
-            }
-            if deletion.left == 0 || arena.moved_bytes() >= CHUNK_BYTES / 2 {
-                break;
-            }
-            place = index.normal(Place::after(place));
-        }
-        arena.end_move(position..position);
-        deletion.keys.from = successor(&key);
-        if deletion.left == 0 {
-            deletions.pop_front();
-        }
     }
 }

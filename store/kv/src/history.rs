@@ -15,7 +15,7 @@ use synod_values::{Files, Reader};
 
 use crate::arena::{Accounts, Arena, Rev};
 use crate::auth::AuthState;
-use crate::holes::Copier;
+use crate::copier::Copier;
 use crate::lease::{Lease, Leases};
 use crate::mvcc::Mvcc;
 use crate::once::Clients;

@@ -2,7 +2,8 @@
 
 use std::ops::Bound;
 
-use crate::view::NO_END;
+/// The end of a range in requests: empty for one key, one zero byte for an open end.
+pub(crate) const NO_END: &[u8] = b"\0";
 
 /// The keys from `from` up to, and without, `to`.
 #[derive(Clone, Debug, PartialEq, Eq)]

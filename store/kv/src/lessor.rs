@@ -36,7 +36,7 @@ pub fn ttl_min(election_timeout: Duration) -> i64 {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Soft {
+struct LeaseTimer {
     ttl: i64,
     /// When it expires; `None` until it starts to run.
     end: Option<Time>,
@@ -69,7 +69,7 @@ impl Bounds {
 #[derive(Debug, Default)]
 pub struct Lessor {
     leading: bool,
-    leases: HashMap<i64, Soft, FixedState>,
+    leases: HashMap<i64, LeaseTimer, FixedState>,
     /// By the time at which to propose their revocation.
     by_due: BTreeSet<(Time, i64)>,
     /// By the time of the next checkpoint; only long leases.
@@ -161,7 +161,8 @@ impl Lessor {
             let end = now + seconds(ttl);
             self.bounds.ends.entry(id).and_modify(|bound| *bound = end);
             // A renewal may be inherited from the previous leader. It cannot save a lease that is being revoked.
-            let is_extended = |soft: &Soft| soft.end.is_none_or(|before| before < end && soft.due == before);
+            let is_extended =
+                |soft: &LeaseTimer| soft.end.is_none_or(|before| before < end && soft.due == before);
             if self.leases.get(&id).is_some_and(is_extended) {
                 self.start(id, end, now);
             }
@@ -249,8 +250,14 @@ impl Lessor {
     }
 }
 
-fn soft(lease: &Lease) -> Soft {
-    Soft { ttl: lease.ttl, end: None, due: Time::ZERO, checkpoint: Time::ZERO, noted: lease.remaining > 0 }
+fn soft(lease: &Lease) -> LeaseTimer {
+    LeaseTimer {
+        ttl: lease.ttl,
+        end: None,
+        due: Time::ZERO,
+        checkpoint: Time::ZERO,
+        noted: lease.remaining > 0,
+    }
 }
 
 /// The most seconds that a lease has left.

@@ -14,17 +14,18 @@
 //! - [`auth`]: users, roles and authorisation
 //! - [`lease`] and [`lessor`]: the replicated part of leases, and their expiry on the leader
 //! - [`watch`]: the watch hub
-//! - `deletion`, `live`, `weight`, `interval`: large deletions, whose tombstones are written later
+//! - `deletion`, `tombstones`, `live`, `weight`, `interval`: large deletions, whose tombstones are written later
 //! - `marks`: which of two writes wins where there is no total order
 //! - `mvcc`, `index` (`leaf`, `slot`), `arena`, `version`, [`record`]: versions, their index and their storage;
 //!   `scrub`: freeing memory after compaction
-//! - [`values`]: long values, in files; [`operands`], [`holes`]: writes and replies that wait for them;
-//!   [`linked`]: snapshots that name them; [`repair`]: replacing damaged ones
+//! - [`values`]: long values, in files; [`operands`], `prefetched`: writes that wait for them; `copier`, [`holes`]: replies
+//!   that do; [`linked`]: snapshots that name them; [`repair`]: replacing damaged ones
 
 mod arena;
 pub mod auth;
 mod by_value;
 mod compare;
+mod copier;
 mod crc;
 mod deletion;
 pub mod error;
@@ -50,6 +51,7 @@ pub mod op;
 mod op_wire;
 pub mod operands;
 pub mod pairs;
+mod prefetched;
 pub mod range;
 pub mod record;
 pub mod repair;
@@ -58,6 +60,7 @@ mod scrub;
 mod slot;
 pub mod snapshot;
 pub mod store;
+mod tombstones;
 mod txn;
 mod txn_wire;
 mod unread;

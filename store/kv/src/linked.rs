@@ -17,7 +17,7 @@ use synod_core::{SnapshotRef, SnapshotSource};
 use synod_values::{Files, Reader, Table};
 
 use crate::arena::{Arena, Record};
-use crate::holes::Copier;
+use crate::copier::Copier;
 use crate::record::take_varint;
 use crate::snapshot::{CHECKSUM_BYTES, FORMAT_LINKED, MAGIC, bad};
 

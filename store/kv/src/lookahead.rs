@@ -28,7 +28,7 @@ impl Lookahead {
         self.guesses.clear();
         self.guesses.extend(view.index.guess(keys));
         let slots: Few<&Slot> = self.guesses.iter().flatten().map(|place| view.index.slot(*place)).collect();
-        // Short loops without branches: the processor has many of their loads under way at once.
+        // Short loops without branches: the processor has many of their loads in progress at once.
         black_box(slots.iter().fold(0, |sum, slot| sum ^ slot.head.offset()));
         let older: Few<_> = slots.iter().filter_map(|slot| slot.older.as_ref()).collect();
         black_box(older.iter().fold(0, |sum, older| sum ^ older.len() ^ Arc::strong_count(older)));

@@ -10,8 +10,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use synod_core::{NodeId, Stamp, Vector};
 
-use crate::interval::Interval;
-use crate::view::NO_END;
+use crate::interval::{Interval, NO_END};
 
 /// The clock and origin of a write, which decide which of two writes is the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,18 +27,18 @@ impl Mark {
 
 /// A range that was deleted as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Swept {
+pub(crate) struct DeletedRange {
     pub(crate) key: Bytes,
     pub(crate) range_end: Bytes,
     pub(crate) mark: Mark,
 }
 
-impl Swept {
+impl DeletedRange {
     fn covers(&self, key: &[u8]) -> bool {
         self.key <= key && (self.range_end == NO_END || key < &self.range_end[..])
     }
 
-    fn contains(&self, other: &Swept) -> bool {
+    fn contains(&self, other: &DeletedRange) -> bool {
         let reaches =
             self.range_end == NO_END || other.range_end != NO_END && other.range_end <= self.range_end;
         self.key <= other.key && reaches
@@ -62,7 +61,7 @@ pub(crate) struct Convergent {
     pub(crate) floor: u64,
     pub(crate) keys: HashMap<Bytes, Mark, FixedState>,
     ages: BTreeSet<(Mark, Bytes)>,
-    pub(crate) ranges: Vec<Swept>,
+    pub(crate) ranges: Vec<DeletedRange>,
     /// The last write of each member's attributes: one small entry for each member that ever existed.
     pub(crate) members: BTreeMap<u64, Mark>,
     bytes: u64,
@@ -106,7 +105,7 @@ impl Convergent {
     /// Whether a write wins against the present state of every key in an interval.
     pub(crate) fn wins_all(&self, keys: &Interval, mark: Mark) -> bool {
         let mut later = self.ages.iter().rev().take_while(|(known, _)| *known > mark);
-        let overlaps = |range: &Swept| keys.overlaps(&Interval::of(&range.key, &range.range_end));
+        let overlaps = |range: &DeletedRange| keys.overlaps(&Interval::of(&range.key, &range.range_end));
         !later.any(|(_, key)| keys.contains(key))
             && !self.ranges.iter().any(|range| range.mark > mark && overlaps(range))
     }
@@ -123,7 +122,7 @@ impl Convergent {
         self.ages.insert((mark, key));
     }
 
-    pub(crate) fn sweep(&mut self, swept: Swept) {
+    pub(crate) fn sweep(&mut self, swept: DeletedRange) {
         if swept.mark.clock > self.floor {
             self.ranges.retain(|older| !(swept.contains(older) && swept.mark >= older.mark));
             self.ranges.push(swept);

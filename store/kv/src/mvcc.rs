@@ -11,12 +11,13 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::arena::{Accounts, Arena, At, Record, Rev, tombstone_size};
-use crate::deletion::{Deletion, Tombstone};
+use crate::deletion::Deletion;
 use crate::interval::Interval;
 use crate::live::LATEST;
 use crate::lookahead::Lookahead;
 use crate::record::KeyValue;
 use crate::slot::Version;
+use crate::tombstones::Tombstone;
 use crate::view::View;
 use crate::weight::Weight;
 
@@ -54,7 +55,7 @@ pub(crate) struct Mvcc {
 
 /// The superseded version's fields that a write needs, so that its record is parsed only once.
 #[derive(Clone, Copy)]
-struct Old {
+struct Superseded {
     version: Version,
     tombstone: bool,
     /// The key's creation revision and version, if it exists.
@@ -63,12 +64,12 @@ struct Old {
     accounts: Accounts,
 }
 
-impl Old {
-    fn of(arena: &Arena, at: At) -> Old {
+impl Superseded {
+    fn of(arena: &Arena, at: At) -> Superseded {
         let record = arena.record(at);
         let pair = if record.tombstone { KeyValue::default() } else { record.numbers() };
         let main = if record.tombstone { record.main() } else { pair.modified };
-        Old {
+        Superseded {
             version: Version { main, at },
             tombstone: record.tombstone,
             create: pair.create,
@@ -177,7 +178,7 @@ impl Mvcc {
     /// the previous version if a deferred deletion hides it.
     pub(crate) fn put(&mut self, rev: Rev, mut pair: KeyValue<'_>) -> (Change, Option<At>) {
         let place = self.lookahead.find(&self.view, pair.key);
-        let head = place.ok().map(|place| Old::of(&self.view.arena, self.view.index.slot(place).head));
+        let head = place.ok().map(|place| Superseded::of(&self.view.arena, self.view.index.slot(place).head));
         let deleted_at =
             head.and_then(|head| self.view.hidden_by(head.version.at, LATEST)).map(|it| it.rev.main);
         // The deletion has noted a hidden version as superseded already.
@@ -248,7 +249,7 @@ impl Mvcc {
         let place = self.lookahead.find(&self.view, key).ok()?;
         let head = self.view.live_in(self.view.index.slot(place), LATEST)?;
         let View { arena, index, .. } = &mut self.view;
-        let old = Old::of(arena, head);
+        let old = Superseded::of(arena, head);
         self.keys -= 1;
         let (at, accounts) = arena.append(rev, true, &KeyValue { key, ..KeyValue::default() });
         index.push(arena, Ok(place), key, rev.main, at, Some(old.version));
@@ -257,7 +258,7 @@ impl Mvcc {
     }
 
     /// Updates the sums for a new version, of the write at `main`, and for the one that it supersedes.
-    fn settle(&mut self, old: Option<Old>, main: i64, tombstone: bool, accounts: Accounts) {
+    fn settle(&mut self, old: Option<Superseded>, main: i64, tombstone: bool, accounts: Accounts) {
         self.size += accounts.size;
         self.digest = self.digest.wrapping_add(accounts.digest);
         if let Some(old) = old {

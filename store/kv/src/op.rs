@@ -6,13 +6,15 @@
 //!
 //! The server calls the stateless checks in [`crate::validate`] before it proposes an operation.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::auth::{AuthOp, Caller};
 use crate::error::OpError;
 use crate::holes::Holes;
 use crate::record::KvList;
-pub use crate::unread::Unread;
+use crate::view::View;
 
 /// A lease may live at most this many seconds.
 pub const LEASE_TTL_MAX: i64 = 9_000_000_000;
@@ -89,7 +91,7 @@ pub struct RangeRequest {
     /// Only keys created at or before this revision.
     pub max_create_revision: i64,
     /// Whether a stale answer is allowed. The store ignores it; the server uses it to decide whether a
-    /// transaction needs a fence.
+    /// transaction needs a read barrier.
     pub serializable: bool,
 }
 
@@ -471,4 +473,13 @@ pub struct Reply {
     pub revision: i64,
     /// The result or the error.
     pub result: Result<OpReply, OpError>,
+}
+
+/// A deferred read of a transaction: the request, and the state at that point.
+#[derive(Clone, Debug)]
+pub struct Unread {
+    pub(crate) view: Arc<View>,
+    pub(crate) request: RangeRequest,
+    pub(crate) revision: i64,
+    pub(crate) now: i64,
 }

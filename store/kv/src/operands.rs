@@ -4,33 +4,21 @@
 //! because an earlier command of its batch may change which one runs. No result depends on any of this: a value that was
 //! not read ahead is read when it is needed.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use synod_values::Reader;
 
-use crate::arena::{Record, Rev};
+use crate::arena::Record;
+use crate::copier::Copier;
 use crate::error::OpError;
-use crate::holes::Copier;
 use crate::op::{ClientRequest, Compare, CompareTarget, Op, Put, Txn, TxnOp};
+use crate::prefetched::Prefetched;
 use crate::view::View;
-
-/// Bytes of values that are held for the compares and `ignore_value` puts of one batch; further ones are only read into
-/// the caches.
-const OPERAND_BYTES_MAX: usize = 16 << 20;
 
 /// The compares of values, and the keys whose values are kept, of some writes.
 #[derive(Debug, Default)]
 pub struct Operands {
     compares: Vec<Compare>,
     kept: Vec<Bytes>,
-}
-
-/// The long values among them, by the revisions that wrote them.
-#[derive(Debug, Default)]
-pub(crate) struct Prefetched {
-    values: BTreeMap<Rev, Bytes>,
-    bytes: usize,
 }
 
 impl Operands {
@@ -119,27 +107,5 @@ impl Operands {
             crate::compare::holds(view, compare, &mut read).ok()?;
         }
         Some(found)
-    }
-}
-
-impl Prefetched {
-    pub(crate) const NONE: &Prefetched = &Prefetched { values: BTreeMap::new(), bytes: 0 };
-
-    fn hold(&mut self, rev: Rev, value: &[u8]) {
-        if self.bytes < OPERAND_BYTES_MAX {
-            self.values.entry(rev).or_insert_with(|| {
-                self.bytes += value.len();
-                // A slice would keep its whole block in memory.
-                Bytes::copy_from_slice(value)
-            });
-        }
-    }
-
-    /// A version's value; waits for the disk if it is long and was not read ahead.
-    pub(crate) fn value(&self, view: &View, record: &Record<'_>) -> Result<Bytes, OpError> {
-        match self.values.get(&record.rev()) {
-            Some(value) => Ok(value.clone()),
-            None => view.arena.with_value(record, Bytes::copy_from_slice),
-        }
     }
 }

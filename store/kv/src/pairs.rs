@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::arena::{Arena, At};
-use crate::holes::Copier;
+use crate::copier::Copier;
 use crate::op::Content;
 use crate::record::{KeyValue, KvList, put_varint, varint_len};
 

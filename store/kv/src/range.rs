@@ -14,8 +14,8 @@ use smallvec::SmallVec;
 use synod_values::Reader;
 
 use crate::arena::At;
+use crate::copier::Copier;
 use crate::error::OpError;
-use crate::holes::Copier;
 use crate::index::Place;
 use crate::live::COUNTED_AT_ONCE;
 use crate::op::{Content, RangeReply, RangeRequest, SortOrder, SortTarget};

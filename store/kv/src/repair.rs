@@ -12,7 +12,7 @@ use synod_core::wire_enum;
 use synod_values::{DamagedRun, Reader, Rewritten};
 
 use crate::arena::{At, Record, Rev};
-use crate::holes::Copier;
+use crate::copier::Copier;
 use crate::view::View;
 
 /// Bytes of values in one response to a member that repairs its files; a larger value travels alone.

@@ -16,18 +16,19 @@ use synod_values::Reader;
 
 use crate::arena::{At, Record, Rev};
 use crate::compare::all_hold;
+use crate::copier::Copier;
 use crate::error::OpError;
-use crate::holes::Copier;
 use crate::interval::Interval;
+use crate::interval::NO_END;
 use crate::lease::Leases;
 use crate::mvcc::{Change, Mvcc};
 use crate::op::{
     CompareTarget, DeleteRange, DeleteReply, Put, PutReply, RangeRequest, Txn, TxnOp, TxnOpReply, TxnReply,
     Unread,
 };
-use crate::operands::Prefetched;
+use crate::prefetched::Prefetched;
 use crate::record::{KeyValue, KvList, put_varint};
-use crate::view::{NO_END, View};
+use crate::view::View;
 use crate::weight::Weight;
 
 /// The number of keys above which a transaction's read is deferred, if that is enabled.

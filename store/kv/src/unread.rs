@@ -1,19 +1,7 @@
 //! Replies that the thread which applies commands has left incomplete: reads of many keys, and values that are on disk.
 
-use std::sync::Arc;
-
 use crate::error::OpError;
-use crate::op::{OpReply, PutReply, RangeReply, RangeRequest, TxnOpReply, TxnReply};
-use crate::view::View;
-
-/// A deferred read of a transaction: the request, and the state at that point.
-#[derive(Clone, Debug)]
-pub struct Unread {
-    pub(crate) view: Arc<View>,
-    pub(crate) request: RangeRequest,
-    pub(crate) revision: i64,
-    pub(crate) now: i64,
-}
+use crate::op::{OpReply, PutReply, RangeReply, TxnOpReply, TxnReply, Unread};
 
 impl Unread {
     fn read(&self) -> Result<RangeReply, OpError> {

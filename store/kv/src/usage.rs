@@ -12,8 +12,9 @@ use std::ops::AddAssign;
 
 use bytes::Bytes;
 
+use crate::interval::NO_END;
 use crate::slot::Slot;
-use crate::view::{NO_END, REVISION_FIRST, View};
+use crate::view::{REVISION_FIRST, View};
 use crate::watch::prefix_end;
 
 /// Bytes of a prefix in a usage report; a longer one is truncated.

@@ -159,7 +159,7 @@ impl Txn {
         self.success.iter().chain(&self.failure).all(|op| matches!(op, TxnOp::Range(_)))
     }
 
-    /// Whether every read in it may be stale, so that it needs no fence.
+    /// Whether every read in it may be stale, so that it needs no read barrier.
     #[must_use]
     pub fn is_serializable(&self) -> bool {
         let mut ops = self.success.iter().chain(&self.failure);

@@ -10,8 +10,8 @@
 //! | 3 | a *stub*: a put whose value is in a file | the value's length * 2 + has a lease | the pair without its value |
 
 use bytes::{BufMut, BytesMut};
+use synod_values::Rev;
 
-use crate::arena::Rev;
 use crate::record::{KeyValue, TAG_VALUE, put_varint, take_slice, take_varint, varint_len};
 
 /// A record, parsed as far as is cheap.

@@ -10,6 +10,7 @@ use crate::arena::{Arena, Record};
 use crate::deletion::Deletion;
 use crate::error::OpError;
 use crate::index::{Index, Place};
+use crate::interval::NO_END;
 
 /// The revision of an empty store; the first write gets the next.
 pub const REVISION_FIRST: i64 = 1;
@@ -28,9 +29,6 @@ pub struct View {
     pub(crate) revision: i64,
     pub(crate) compacted: i64,
 }
-
-/// The end of a range in requests: empty for one key, one zero byte for an open end.
-pub(crate) const NO_END: &[u8] = b"\0";
 
 impl View {
     pub(crate) fn empty() -> View {

@@ -1,16 +1,45 @@
 //! Why a member does not start, or ends without being told to.
 
+use std::io;
+use std::path::PathBuf;
+
 use synod::engine::{self, Stop};
 use synod_replica::Halt;
 
-use crate::folder::FolderError;
+/// An error of the data directory.
+#[derive(Debug, thiserror::Error)]
+pub enum DataDirError {
+    /// Access failed.
+    #[error("{path}: {action} failed: {source}")]
+    Io {
+        /// The path.
+        path: PathBuf,
+        /// The operation.
+        action: &'static str,
+        /// The system's error.
+        source: io::Error,
+    },
+    /// The file is damaged.
+    #[error(
+        "{path} is damaged ({what}): it identifies the member that owns this directory; restore it from a copy, or replace the member (--auto-replace)"
+    )]
+    Damaged {
+        /// The path.
+        path: PathBuf,
+        /// The fault.
+        what: String,
+    },
+    /// The directory is not a data directory, or belongs to another protocol.
+    #[error("{0}")]
+    Mismatch(String),
+}
 
 /// Why a member ended without a request to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
-    /// The data folder cannot be used.
+    /// The data directory cannot be used.
     #[error("{0}")]
-    Folder(#[from] FolderError),
+    DataDir(#[from] DataDirError),
     /// The log could not be opened.
     #[error("{0}")]
     Log(#[from] synod_wal::LogError),
@@ -27,7 +56,7 @@ pub enum MemberError {
         /// The decoding error.
         error: synod_core::WireError,
     },
-    /// The folder belongs to a member, but its log is missing.
+    /// The directory belongs to a member, but its log is missing.
     #[error(
         "{0} has lost its log: a member that has lost its data must not vote. If the log is elsewhere, set --wal-dir; otherwise remove the member from the cluster and add it again with an empty data directory"
     )]
@@ -55,11 +84,11 @@ pub enum MemberError {
         /// The address.
         address: String,
         /// The system's error.
-        source: std::io::Error,
+        source: io::Error,
     },
     /// A thread, timer or socket could not be created.
     #[error("cannot start: {0}")]
-    Start(std::io::Error),
+    Start(io::Error),
     /// The options contradict each other.
     #[error("{0}")]
     Options(String),

@@ -1,17 +1,14 @@
-//! Who a member is: as its data folder says, or before its first start, as its flags say.
+//! Who a member is: as its data directory says, or before its first start, as its flags say.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder};
-use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use synod_core::NodeId;
 use synod_front::values::Address;
 
 use crate::config::{InitialCluster, Settings};
-use crate::folder::{FolderError, Membership};
+use crate::error::DataDirError;
+use crate::identity_file::Membership;
 use crate::layout::Paths;
 
 /// Command numbers reserved for one run of a member, so that later runs use others.
@@ -21,24 +18,24 @@ const NUMBERS_PER_RUN: u64 = 1 << 40;
 const UNKNOWN_RUNS: u64 = 1 << 12;
 
 impl Membership {
-    /// The identity in the folder's file, or that of a new cluster by the settings. Does not write anything: see
+    /// The identity in the directory's file, or that of a new cluster by the settings. Does not write anything: see
     /// [`Membership::save`].
     ///
     /// # Errors
     /// One sentence with the fault and the path.
-    pub(crate) fn find(settings: &Settings) -> Result<Membership, FolderError> {
+    pub(crate) fn find(settings: &Settings) -> Result<Membership, DataDirError> {
         let mut found = match Membership::read(&Paths::of(&settings.data_dir))? {
             Some(known) => known,
             None => {
-                let told = Membership::told(settings);
-                let checked = settings.protocol.row.check_size(told.founders.len());
-                checked.map_err(|wrong| FolderError::Mismatch(wrong.to_string()))?;
-                told
+                let configured = Membership::from_flags(settings);
+                let checked = settings.protocol.row.check_size(configured.founders.len());
+                checked.map_err(|wrong| DataDirError::Mismatch(wrong.to_string()))?;
+                configured
             }
         };
         let protocol = settings.protocol.row.name;
         if found.protocol != protocol {
-            return Err(FolderError::Mismatch(format!(
+            return Err(DataDirError::Mismatch(format!(
                 "{} was written by --protocol={}, not {protocol}: a cluster cannot change its protocol; use another --data-dir for a new cluster",
                 settings.data_dir.display(),
                 found.protocol,
@@ -48,7 +45,7 @@ impl Membership {
         Ok(found)
     }
 
-    /// The differences between the flags and the folder, which takes precedence: clusters change, and machines move.
+    /// The differences between the flags and the directory, which takes precedence: clusters change, and machines move.
     pub(crate) fn differences(&self, settings: &Settings) -> Vec<String> {
         let said = &settings.founding;
         let mut all: Vec<String> = said.trouble.iter().map(ToString::to_string).collect();
@@ -99,7 +96,7 @@ impl Membership {
             || self.founders.iter().any(|(id, name, _)| founded.member_id(name) == Some(*id))
     }
 
-    /// The identity of a member that was added to a running cluster, for a new folder.
+    /// The identity of a member that was added to a running cluster, for a new directory.
     pub(crate) fn of_joined(
         settings: &Settings,
         cluster: u64,
@@ -114,11 +111,11 @@ impl Membership {
             peers,
             joined: true,
             first_number: number_after(0),
-            ..Membership::told(settings)
+            ..Membership::from_flags(settings)
         }
     }
 
-    pub(crate) fn told(settings: &Settings) -> Membership {
+    pub(crate) fn from_flags(settings: &Settings) -> Membership {
         let cluster = &settings.founding.cluster;
         let founders = cluster.by_id();
         Membership {
@@ -141,29 +138,6 @@ impl Membership {
     }
 }
 
-/// Creates the data directory if it is missing.
-pub(crate) fn make_folder(folder: &Path) -> Result<(), FolderError> {
-    let fail = |action| move |source| FolderError::Io { path: folder.to_owned(), action, source };
-    match fs::metadata(folder) {
-        Ok(found) if !found.is_dir() => {
-            Err(FolderError::Mismatch(format!("--data-dir={}: not a directory", folder.display())))
-        }
-        Ok(found) => {
-            let mode = found.permissions().mode() & 0o777;
-            if mode & 0o022 != 0 {
-                tracing::warn!(folder = %folder.display(), mode = format!("{mode:o}"), "other users can write to the data directory: it should have mode 700");
-            }
-            Ok(())
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(folder)
-            .map_err(fail("creating the data directory")),
-        Err(error) => Err(fail("inspecting the data directory")(error)),
-    }
-}
-
 /// The first command number of a run, when earlier ones may have used numbers from `last` on: usually the clock, or the
 /// last run's number if the clock went back.
 fn number_after(last: u64) -> u64 {
@@ -173,11 +147,15 @@ fn number_after(last: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::path::Path;
+
     use super::*;
     use crate::config::{Invocation, parse as parse_words};
+    use crate::layout::files::create_data_dir;
 
-    fn settings(folder: &Path, words: &[&str]) -> Settings {
-        let mut all = vec![format!("--data-dir={}", folder.display())];
+    fn settings(data_dir: &Path, words: &[&str]) -> Settings {
+        let mut all = vec![format!("--data-dir={}", data_dir.display())];
         all.extend(words.iter().map(|word| (*word).to_owned()));
         match parse_words(&all, std::iter::empty()) {
             Ok(Invocation::Run(values)) => Settings::from_values(&values, "etcd").expect("good settings"),
@@ -187,22 +165,25 @@ mod tests {
 
     const TWO: &str = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2480";
 
-    /// A restart takes the cluster from the folder; different flags are logged and have no effect.
+    /// A restart takes the cluster from the directory; different flags are logged and have no effect.
     #[test]
     fn a_folder_remembers_whose_it_is() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let told = Membership::find(&settings(folder.path(), &[TWO])).expect("new");
-        told.paths.create().and_then(|()| told.save()).expect("saved");
-        let again = Membership::find(&settings(folder.path(), &[])).expect("known");
+        let data_dir = tempfile::tempdir().expect("a folder");
+        let configured = Membership::find(&settings(data_dir.path(), &[TWO])).expect("new");
+        configured.paths.create().and_then(|()| configured.save()).expect("saved");
+        let again = Membership::find(&settings(data_dir.path(), &[])).expect("known");
         assert_eq!(
             (again.cluster, again.member, &again.founders),
-            (told.cluster, told.member, &told.founders)
+            (configured.cluster, configured.member, &configured.founders)
         );
-        assert!(again.first_number >= told.first_number + NUMBERS_PER_RUN, "numbers are never used twice");
-        assert!(again.differences(&settings(folder.path(), &[])).is_empty());
+        assert!(
+            again.first_number >= configured.first_number + NUMBERS_PER_RUN,
+            "numbers are never used twice"
+        );
+        assert!(again.differences(&settings(data_dir.path(), &[])).is_empty());
         assert!(
             again
-                .differences(&settings(folder.path(), &[TWO, "--initial-cluster-token=etcd-cluster"]))
+                .differences(&settings(data_dir.path(), &[TWO, "--initial-cluster-token=etcd-cluster"]))
                 .is_empty()
         );
         let moved = "--initial-advertise-peer-urls=http://localhost:9";
@@ -220,19 +201,19 @@ mod tests {
             (&["--initial-cluster-state=old"], "new or existing"),
             (&["--initial-advertise-peer-urls=here"], "the scheme is missing"),
         ] {
-            let other = settings(folder.path(), flags);
+            let other = settings(data_dir.path(), flags);
             let found = Membership::find(&other).expect("the folder is right");
-            assert_eq!((found.cluster, found.member), (told.cluster, told.member), "{flags:?}");
+            assert_eq!((found.cluster, found.member), (configured.cluster, configured.member), "{flags:?}");
             let said = found.differences(&other).join("; ");
             assert!(said.contains(what), "{flags:?}: {said}");
         }
     }
 
-    /// The folder also keeps members added later, and current addresses.
+    /// The directory also keeps members added later, and current addresses.
     #[test]
     fn a_folder_remembers_who_came_later() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let settings = settings(folder.path(), &[TWO]);
+        let data_dir = tempfile::tempdir().expect("a folder");
+        let settings = settings(data_dir.path(), &[TWO]);
         let founders = Membership::find(&settings).expect("new").founders;
         let mut joined = Membership::of_joined(&settings, 7, NodeId(9), founders, BTreeMap::new());
         joined.paths.create().and_then(|()| joined.save()).expect("saved");
@@ -246,12 +227,12 @@ mod tests {
         assert_eq!(again.addresses(), peers);
     }
 
-    /// A file is not accepted as a folder.
+    /// A file is not accepted as a directory.
     #[test]
     fn impossible_folders_are_refused() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("file");
+        let data_dir = tempfile::tempdir().expect("a folder");
+        let file = data_dir.path().join("file");
         fs::write(&file, "x").expect("written");
-        assert!(make_folder(&file).expect_err("a file").to_string().contains("not a directory"));
+        assert!(create_data_dir(&file).expect_err("a file").to_string().contains("not a directory"));
     }
 }

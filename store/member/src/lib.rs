@@ -8,8 +8,8 @@
 //! | [`config`] | etcd's flags and variables |
 //! | [`protocol`] | the protocols that can be served, one file for each |
 //! | [`contract`] | the table of each protocol's guarantees |
-//! | `member` | start and shutdown |
-//! | `layout`, `folder`, `identity`, `open` | the data directory, whose it is, and what a replica starts with |
+//! | `member`, `listeners` | start and shutdown; the ports |
+//! | `layout`, `identity_file`, `identity`, `open` | the data directory, whose it is, and what a replica starts with |
 //! | `replace` | joining without data, and scaling |
 //! | `pacing` | when watchers are woken |
 //! | `node` | the store as a service of [`synod::engine`], which has the event loop, the disk threads and the peers |
@@ -22,9 +22,10 @@ pub mod contract;
 mod cold_reads;
 mod error;
 mod flag;
-mod folder;
 mod identity;
+mod identity_file;
 mod layout;
+mod listeners;
 mod member;
 mod memory;
 #[cfg(feature = "mutants")]
@@ -38,8 +39,7 @@ mod replace;
 pub mod restore;
 mod take_over;
 
-pub use error::MemberError;
-pub use folder::FolderError;
+pub use error::{DataDirError, MemberError};
 pub use layout::has_member;
 pub use member::{Member, Stopper};
 pub use replace::scale::{Scaled, scale};

@@ -1,6 +1,6 @@
 //! The life cycle of a member.
 //!
-//! Start: lock the data folder, open the log, listen, rebuild the replica, connect peers and clients, publish the
+//! Start: lock the data directory, open the log, listen, rebuild the replica, connect peers and clients, publish the
 //! member's name. Shutdown: transfer leadership, end streams, wait for requests in flight up to a limit, sync the log.
 //! A failure ends this member with one error, and no other member of the process.
 
@@ -17,10 +17,9 @@ use synod_front::metrics::Metrics;
 use synod_front::options::ConnectionLimits;
 use synod_front::service::Service;
 use synod_front::spans::Tracer;
-use synod_front::tls::PlainText;
-use synod_front::values::{Address, Place};
+use synod_front::values::Address;
 use synod_kv::op::MemberAttributes;
-use synod_net::{Listener, PeerListener, PeerSecurity, TlsPort, listen, listen_unix};
+use synod_net::{PeerSecurity, TlsPort};
 use synod_proxy::witness::signer::WitnessSigner;
 use synod_replica::Halt;
 use synod_replica::{CompactionPolicy, Limits};
@@ -29,18 +28,19 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::config::Settings;
+use crate::listeners::{listen_all, listen_peers};
 
-use crate::error::MemberError;
-use crate::folder::{FolderError, Membership};
+use crate::error::{DataDirError, MemberError};
+use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock};
 use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::node::service::{StoreService, known_peers};
 use crate::node::space::{self, Sealer};
-use crate::node::{Handle, chores, corruption, joining, scrub, value_repair};
-use crate::open::{Opened, distrust_state, open, options_of};
+use crate::node::{Handle, corruption, housekeeping, joining, scrub, value_repair};
+use crate::open::{OpenedStorage, distrust_state, open, options_of};
 use crate::protocol::{self, Job, Served};
-use crate::replace::{self, desk::Desk};
+use crate::replace::{self, join_handler::JoinHandler};
 
 use crate::{recover, take_over};
 
@@ -140,7 +140,7 @@ fn run(
     match outcome {
         // An operator has just removed it.
         Err(MemberError::Removed) if ready.lock().is_none() => Err(MemberError::Removed),
-        Err(loss) if replace::may_cure(settings, &loss) => attempt(Some(loss)),
+        Err(loss) if replace::may_replace(settings, &loss) => attempt(Some(loss)),
         outcome => outcome,
     }
 }
@@ -225,7 +225,7 @@ async fn serve<P: Served>(
         },
     };
     let decoding = Decoding::default();
-    let Opened { membership, mut log, recovery, files } = open::<P>(settings, membership, &decoding)?;
+    let OpenedStorage { membership, mut log, recovery, files } = open::<P>(settings, membership, &decoding)?;
     let _sealer = Sealer::start(&settings.name, &files).map_err(MemberError::Start)?;
     let machine = SharedMachine::new(P::ORDER, membership.member, files.clone(), decoding.clone());
     drop(lock);
@@ -258,7 +258,7 @@ async fn serve<P: Served>(
         machine.store.write().keep_answers();
     }
     let config = Config { id: membership.member, members: founders, seed: membership.first_number, options };
-    let noting = |source| FolderError::Io {
+    let noting = |source| DataDirError::Io {
         path: membership.paths.state.clone(),
         action: "opening the file `applied`",
         source,
@@ -286,7 +286,7 @@ async fn serve<P: Served>(
     };
     // Other protocols check or merge a peer's snapshot, and may not restore it.
     let adopts_snapshots = P::HAS_ONE_ORDER && P::PEERS_ARE_HONEST;
-    let (pages, desk) = (node.clone(), Arc::new(Desk::new(settings, &membership, &security)));
+    let (pages, join_handler) = (node.clone(), Arc::new(JoinHandler::new(settings, &membership, &security)));
     let _uploader = crate::node::backup::start(settings, &node, &machine)?;
     let (scrubber, (repairs, inbox)) =
         (log.scrubber(), tokio::sync::mpsc::channel(value_repair::MESSAGES_MAX));
@@ -300,7 +300,7 @@ async fn serve<P: Served>(
             security: security.clone(),
         },
         listeners: peers,
-        pages: Box::new(move |path, query| pages.page(&desk, path, query)),
+        pages: Box::new(move |path, query| pages.page(&join_handler, path, query)),
         config,
         settings: node_settings,
         peers: known_peers(&membership),
@@ -333,11 +333,11 @@ async fn serve<P: Served>(
         settings.observing.tracing.clone().map(Tracer::start).transpose().map_err(MemberError::Start)?;
     let tracer = tracer.map(Arc::new);
     let mut serving = serve_clients(settings, &node, &checked, tracer.clone(), clients, http, metrics);
-    let mut chores = start_chores(settings, &node, port, ready);
-    chores.spawn(space::give_back(node.clone(), files, decoding));
-    chores.spawn(scrub::run(node.clone(), scrubber, settings.upkeep.scrub_bytes_per_second));
-    chores.spawn(value_repair::run(node.clone(), P::REPAIR.map(|_| inbox)));
-    chores.spawn(corruption::watch(node.clone(), settings.upkeep.corruption, security.clone()));
+    let mut tasks = start_tasks(settings, &node, port, ready);
+    tasks.spawn(space::give_back(node.clone(), files, decoding));
+    tasks.spawn(scrub::run(node.clone(), scrubber, settings.upkeep.scrub_bytes_per_second));
+    tasks.spawn(value_repair::run(node.clone(), P::REPAIR.map(|_| inbox)));
+    tasks.spawn(corruption::watch(node.clone(), settings.upkeep.corruption, security.clone()));
 
     let told = async { drop(stopped.wait_for(|stop| *stop).await) };
     tokio::select! {
@@ -437,12 +437,12 @@ fn serve_clients(
 }
 
 /// Starts the background tasks of the node; they end when the set is dropped.
-fn start_chores(settings: &Settings, node: &Handle, client_port: u16, ready: Ready) -> JoinSet<()> {
-    let mut chores = JoinSet::new();
+fn start_tasks(settings: &Settings, node: &Handle, client_port: u16, ready: Ready) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
     let (mut published, addresses) =
         (node.engine().signals(), texts(&settings.ports.clients, client_port).join(","));
     let name = settings.name.clone();
-    chores.spawn(async move {
+    tasks.spawn(async move {
         if published.wait_for(|signals| signals.is_published).await.is_ok() {
             // Scripts and tests that start an etcd wait for this line.
             tracing::info!(name, "published this member to the cluster");
@@ -452,57 +452,7 @@ fn start_chores(settings: &Settings, node: &Handle, client_port: u16, ready: Rea
             let _ = ready.lock().take().map(|ready| ready.send(()));
         }
     });
-    chores.spawn(chores::keep_quota(node.clone(), settings.upkeep.quota_bytes.unwrap_or(0)));
-    chores.spawn(chores::compact(node.clone(), settings.upkeep.compaction));
-    chores
-}
-
-fn listen_all(
-    settings: &Settings,
-    flag: &str,
-    addresses: &[Address],
-    tls: Option<&Arc<TlsPort>>,
-) -> Result<Vec<Port>, MemberError> {
-    // The same port with the other of http:// and https://.
-    let twin = |address: &Address| {
-        let place = address.to_bind(flag).ok()?;
-        let is_twin = |other: &&Address| {
-            other.scheme.is_tls() != address.scheme.is_tls()
-                && other.to_bind(flag).is_ok_and(|it| it == place)
-        };
-        addresses.iter().find(is_twin)
-    };
-    let listen = |address: &Address| {
-        let listener = listen_at(settings, flag, address)?;
-        let tls = tls.filter(|_| address.scheme.is_tls()).cloned();
-        if address.scheme.is_tls() && tls.is_none() {
-            let why = format!(
-                "{address} (--{flag}): client TLS key/cert (--cert-file, --key-file) must be provided for {} secure url",
-                if flag == "listen-metrics-urls" { "metrics" } else { "client" }
-            );
-            return Err(MemberError::Options(why));
-        }
-        let plain = if twin(address).is_some() { PlainText::Served } else { PlainText::Refused };
-        Ok(Port { listener, tls, plain })
-    };
-    // One port for both: that with TLS serves plain text as well.
-    let own = addresses.iter().filter(|address| address.scheme.is_tls() || twin(address).is_none());
-    own.map(listen).collect()
-}
-
-fn listen_at(settings: &Settings, flag: &str, address: &Address) -> Result<Listener, MemberError> {
-    let place = address.to_listen(flag).map_err(|wrong| MemberError::Options(wrong.to_string()))?;
-    let listener = match place {
-        Place::Tcp(socket) => listen(socket, settings.ports.reuse_port).map(Listener::Tcp),
-        Place::Unix(path) => listen_unix(&path).map(Listener::Unix),
-    };
-    listener.map_err(|source| MemberError::Listen { address: format!("{address} (--{flag})"), source })
-}
-
-pub(crate) fn listen_peers(settings: &Settings) -> Result<Vec<PeerListener>, MemberError> {
-    let listen = |address: &Address| {
-        let listener = listen_at(settings, "listen-peer-urls", address)?;
-        Ok(PeerListener { listener, is_tls: address.scheme.is_tls() })
-    };
-    settings.ports.peers.iter().map(listen).collect()
+    tasks.spawn(housekeeping::keep_quota(node.clone(), settings.upkeep.quota_bytes.unwrap_or(0)));
+    tasks.spawn(housekeeping::compact(node.clone(), settings.upkeep.compaction));
+    tasks
 }

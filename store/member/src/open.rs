@@ -1,4 +1,4 @@
-//! Opens a member's data folder, and makes of it and the settings what its replica starts with.
+//! Opens a member's data directory, and makes of it and the settings what its replica starts with.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -11,16 +11,16 @@ use synod_replica::Halt;
 use synod_wal::{Identity, Log, LogOptions, OnDamage, RealDisk, Recovery, SnapshotFile};
 
 use crate::config::Settings;
-use crate::error::MemberError;
-use crate::folder::{FolderError, Membership};
+use crate::error::{DataDirError, MemberError};
+use crate::identity_file::Membership;
 use crate::layout::{self, log_move};
 use crate::node::decoding::Decoding;
 use crate::protocol::{OptionSources, Served};
 use crate::restore::FIRST;
 use synod::engine::AppliedFile;
 
-/// The content of the data folder.
-pub(crate) struct Opened {
+/// The content of the data directory.
+pub(crate) struct OpenedStorage {
     pub(crate) membership: Membership,
     pub(crate) log: Log,
     pub(crate) recovery: Recovery,
@@ -30,12 +30,12 @@ pub(crate) struct Opened {
 /// Opens the data directory. `decoding` begins with the snapshot before the log's records are read.
 ///
 /// # Errors
-/// If the folder cannot be used, or its log is damaged or missing and no peer can repair it.
+/// If the directory cannot be used, or its log is damaged or missing and no peer can repair it.
 pub(crate) fn open<P: Served>(
     settings: &Settings,
     mut membership: Membership,
     decoding: &Decoding,
-) -> Result<Opened, MemberError> {
+) -> Result<OpenedStorage, MemberError> {
     let paths = &membership.paths;
     paths.create()?;
     let locked = RealDisk::open(&paths.state)?;
@@ -60,7 +60,7 @@ pub(crate) fn open<P: Served>(
         ..LogOptions::default()
     };
     let unreadable =
-        |source| FolderError::Io { path: paths.state.clone(), action: "opening the values in", source };
+        |source| DataDirError::Io { path: paths.state.clone(), action: "opening the values in", source };
     // Where peers may lie, members compare their snapshots byte for byte.
     let (cache_bytes, are_linked) = (settings.upkeep.cache_bytes, P::PEERS_ARE_HONEST);
     let disk = Arc::new(disk);
@@ -98,7 +98,7 @@ pub(crate) fn open<P: Served>(
         return Err(layout::mixed(&membership.paths.state).into());
     }
     membership.save()?;
-    Ok(Opened { membership, log, recovery, files })
+    Ok(OpenedStorage { membership, log, recovery, files })
 }
 
 /// The protocol's options; `now` is the current time of the replica.
@@ -109,15 +109,20 @@ pub(crate) fn options_of<P: Served>(
     now: Time,
 ) -> Result<P::Options, MemberError> {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let told = OptionSources {
-        settings,
+    let sources = OptionSources {
+        flags: &settings.protocol_flags,
+        heartbeat: settings.timing.heartbeat,
+        election_timeout: settings.timing.election_timeout,
+        snapshot_commands: settings.snapshots.commands,
+        snapshot_bytes: settings.snapshots.bytes,
+        data_dir: &settings.data_dir,
         cluster: membership.cluster,
         me: membership.member,
         founders,
         founding: &membership.founders,
         zero: since_1970.saturating_sub(Duration::from_nanos(now.0)),
     };
-    let options = P::options(&told).map_err(|wrong| MemberError::Options(wrong.to_string()))?;
+    let options = P::options(&sources).map_err(|wrong| MemberError::Options(wrong.to_string()))?;
     #[cfg(feature = "mutants")]
     let options = crate::mutant::activate::<P>(&settings.mutant, options)?;
     Ok(options)

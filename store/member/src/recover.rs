@@ -1,8 +1,8 @@
-//! Reads the state in a stopped member's data folder, for a cluster that has lost its majority.
+//! Reads the state in a stopped member's data directory, for a cluster that has lost its majority.
 //!
-//! The serving code opens a replica on the folder's log and applies the entries known to be committed. If the protocol
+//! The serving code opens a replica on the directory's log and applies the entries known to be committed. If the protocol
 //! supports a [cluster of one](Served::alone), it then continues as one, with a simulated disk and clock, and commits
-//! the rest of its log. Other members may have committed those entries too, or others in their place. The folder itself
+//! the rest of its log. Other members may have committed those entries too, or others in their place. The directory itself
 //! is not changed.
 
 use std::io;
@@ -24,10 +24,10 @@ use synod_wal::{Identity, Log, RealDisk};
 
 use crate::config::{self, Invocation, Settings};
 use crate::error::MemberError;
-use crate::folder::Membership;
+use crate::identity_file::Membership;
 use crate::layout::{Paths, log_move};
+use crate::node::cluster_page;
 use crate::node::decoding::Decoding;
-use crate::node::joining;
 use crate::node::machine::SharedMachine;
 use crate::open::options_of;
 use crate::protocol::{Job, Served};
@@ -36,7 +36,7 @@ use synod::engine::{AppliedFile, recovered};
 /// A cluster of one commits its whole log in far fewer iterations than this, or never.
 const TURNS_MAX: usize = 1_000_000;
 
-/// The content of a data folder.
+/// The content of a data directory.
 pub struct Holding {
     /// The member's id.
     pub member: NodeId,
@@ -73,48 +73,48 @@ impl State {
     }
 }
 
-/// Reads the folder of a stopped member.
+/// Reads the directory of a stopped member.
 ///
 /// # Errors
-/// If the folder has no member, is in use, or is damaged.
-pub fn examine(folder: &Path) -> Result<Holding, MemberError> {
-    examine_with_log(folder, None)
+/// If the directory has no member, is in use, or is damaged.
+pub fn examine(data_dir: &Path) -> Result<Holding, MemberError> {
+    examine_with_log(data_dir, None)
 }
 
 /// As [`examine`], for a member that may have run with `--wal-dir`.
 ///
 /// # Errors
 /// As [`examine`].
-pub fn examine_with_log(folder: &Path, wal_dir: Option<&Path>) -> Result<Holding, MemberError> {
+pub fn examine_with_log(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Holding, MemberError> {
     let refuse = |why: String| MemberError::Founding(why);
-    let Some(membership) = Membership::read(&Paths::to_examine(folder)?)? else {
+    let Some(membership) = Membership::read(&Paths::to_examine(data_dir)?)? else {
         return Err(refuse(format!(
             "{} is not a member's data directory: it has no file member/identity",
-            folder.display()
+            data_dir.display()
         )));
     };
-    let flags = [format!("--data-dir={}", folder.display()), format!("--protocol={}", membership.protocol)];
+    let flags = [format!("--data-dir={}", data_dir.display()), format!("--protocol={}", membership.protocol)];
     let settings = match config::parse(&flags, std::iter::empty()) {
         Ok(Invocation::Run(values)) => Settings::from_values(&values, ""),
         Ok(_) => unreachable!("no flag asks for help"),
         Err(wrong) => Err(wrong),
     };
     let settings = settings.map_err(|wrong| refuse(wrong.to_string()))?;
-    settings.protocol.run(Examine { settings: &settings, membership, wal_dir })
+    settings.protocol.run(ExamineJob { settings: &settings, membership, wal_dir })
 }
 
 /// Reads the files of this member.
-struct Examine<'a> {
+struct ExamineJob<'a> {
     settings: &'a Settings,
     membership: Membership,
     wal_dir: Option<&'a Path>,
 }
 
-impl Job for Examine<'_> {
+impl Job for ExamineJob<'_> {
     type Output = Result<Holding, MemberError>;
 
     fn run<P: Served>(self) -> Self::Output {
-        let Examine { settings, membership, wal_dir } = self;
+        let ExamineJob { settings, membership, wal_dir } = self;
         let paths = &membership.paths;
         let log_dir = wal_dir.unwrap_or(&paths.log);
         if log_move::segments(log_dir)?.is_empty() {
@@ -183,7 +183,8 @@ pub(crate) async fn go_on_alone<P: Served>(
     let others = membership.addresses().into_iter().filter(|(id, _)| *id != membership.member);
     let others: Vec<Address> = others.flat_map(|(_, urls)| urls).collect();
     if let Some(address) =
-        joining::anybody_of(membership.cluster, &others, &PeerSecurity::dialling(&settings.tls.peers)).await
+        cluster_page::anybody_of(membership.cluster, &others, &PeerSecurity::dialling(&settings.tls.peers))
+            .await
     {
         return refuse(format!(
             "another member of this cluster is running at {address} and would continue without this one: \
@@ -217,7 +218,7 @@ fn replay<P: Served>(
     let limits = Limits { compaction: never, ..Limits::default() };
     let mut now = Time(1);
     let mut replica = Replica::<P, _>::open(config, limits, found, machine, || now)?;
-    let mut nowhere = Nowhere { written: Lsn::ZERO };
+    let mut nowhere = IsolatedWorld { written: Lsn::ZERO };
     for _ in 0..TURNS_MAX {
         replica.flush(now, &mut nowhere)?;
         let has_more = replica.deadline() == Some(Time::ZERO);
@@ -236,11 +237,11 @@ fn replay<P: Served>(
 }
 
 /// The environment of an isolated replica: every write succeeds, and messages are dropped.
-struct Nowhere {
+struct IsolatedWorld {
     written: Lsn,
 }
 
-impl<P: Protocol, M: Machine<Reply = Reply>> Io<P, M> for Nowhere {
+impl<P: Protocol, M: Machine<Reply = Reply>> Io<P, M> for IsolatedWorld {
     fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn) {
         records.clear();
         self.written = upto;
@@ -255,7 +256,7 @@ impl<P: Protocol, M: Machine<Reply = Reply>> Io<P, M> for Nowhere {
     fn stage(&mut self, _: Piece) {}
 }
 
-impl<P: Protocol, M: Machine<Reply = Reply>> World<P, M> for Nowhere {
+impl<P: Protocol, M: Machine<Reply = Reply>> World<P, M> for IsolatedWorld {
     fn io(&mut self) -> &mut impl Io<P, M> {
         self
     }

@@ -2,7 +2,7 @@
 //!
 //! Snapshots are etcd database files (`synod_etcd_files::image`). Version 0.1 saved the store's own state, padded with
 //! zeros to a whole sector, and the SHA-256 of both; such files can be read, too. The new cluster starts as if its
-//! members had committed that state first: each data folder gets a snapshot at index 1, and a log above it. All members
+//! members had committed that state first: each data directory gets a snapshot at index 1, and a log above it. All members
 //! need the same file and the same `--bump-revision`: the cluster's id depends on both, so that members with others are
 //! refused. The members of the old cluster are not restored.
 
@@ -24,7 +24,7 @@ use synod_wal::{Identity, Log, LogOptions, RealDisk};
 
 use crate::config::{ClusterState, Settings};
 use crate::error::MemberError;
-use crate::folder::Membership;
+use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock, Paths, Staging, log_move};
 use crate::protocol::{Job, Served};
 
@@ -179,12 +179,12 @@ fn measure(file: &File, padded: u64) -> io::Result<(Option<u64>, [u8; HASH_BYTES
     Ok((end.map(|at| before + (at + SUM_BYTES) as u64), hash.finalize().into()))
 }
 
-/// Creates the data folder of one member of a new cluster from a snapshot. The revision is increased by `bump`, and
+/// Creates the data directory of one member of a new cluster from a snapshot. The revision is increased by `bump`, and
 /// unless that is zero, all earlier revisions count as compacted: clients that have seen newer ones than the snapshot
 /// must notice.
 ///
 /// # Errors
-/// If the folder belongs to a member already, the protocol does not support it, or the disk fails. A start refuses
+/// If the directory belongs to a member already, the protocol does not support it, or the disk fails. A start refuses
 /// what an interrupted restore has left.
 pub fn restore(settings: &Settings, image: &Image, bump: u64) -> Result<(), MemberError> {
     check(settings)?;
@@ -194,7 +194,7 @@ pub fn restore(settings: &Settings, image: &Image, bump: u64) -> Result<(), Memb
     found(settings, store, bump)
 }
 
-/// Creates the data folder from a store of another origin.
+/// Creates the data directory from a store of another origin.
 ///
 /// # Errors
 /// As [`restore`].
@@ -268,7 +268,7 @@ impl Job for CanBegin<'_> {
 
 /// Checks whether this protocol's log can start with a snapshot.
 pub(crate) fn can_begin<P: Served>(settings: &Settings) -> Result<(), MemberError> {
-    let founders = Membership::told(settings).founding_members();
+    let founders = Membership::from_flags(settings).founding_members();
     match P::founding(FIRST, founders) {
         Some(_) => Ok(()),
         None => Err(MemberError::Founding(format!(

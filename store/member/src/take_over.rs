@@ -6,12 +6,12 @@
 //! may have later entries, so `synod migrate` reads it.
 
 use synod_core::NodeId;
-use synod_etcd_files::folder::Until;
+use synod_etcd_files::directory::Until;
 use synod_front::values::Address;
 
 use crate::config::Settings;
 use crate::error::MemberError;
-use crate::folder::Membership;
+use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock};
 use crate::protocol::Served;
 use crate::restore;
@@ -44,7 +44,7 @@ pub(crate) fn restored<P: Served>(settings: &Settings, lock: &LayoutLock) -> Res
     founders.sort();
     let holding = found.read(Until::Committed).map_err(refuse)?;
     let (cluster, member, revision) = (holding.cluster, NodeId(holding.member), holding.store.revision());
-    let membership = Membership { cluster, member, founders, ..Membership::told(settings) };
+    let membership = Membership { cluster, member, founders, ..Membership::from_flags(settings) };
     restore::lay_out::<P>(settings, lock, membership, holding.store, 0)?;
     tracing::info!(data_dir = %settings.data_dir.display(), revision, "loaded a snapshot restored by etcd's tools");
     Ok(())

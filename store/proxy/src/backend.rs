@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 use synod_api::Method;
 use synod_core::{NodeId, Role};
 use synod_front::backend::{
-    Answer, Backend, Identity, Image, LeaseTime, MemberChange, MemberInfo, SharedStore, Standing, Waiter,
+    Answer, Backend, Identity, Image, LeaseTime, MemberChange, MemberInfo, MemberStatus, SharedStore, Waiter,
 };
 use synod_front::call::session::Place;
 use synod_front::call::stream::{Handler, Inbox, Outbox};
@@ -79,9 +79,9 @@ impl Backend for ProxyBackend {
         Ok(())
     }
 
-    fn standing(&self) -> Standing {
+    fn status(&self) -> MemberStatus {
         let coordinator = self.proxy.has_enough().then_some(NodeId(0));
-        Standing {
+        MemberStatus {
             role: Role::Follower,
             leader: coordinator,
             coordinator,
@@ -97,7 +97,7 @@ impl Backend for ProxyBackend {
         tokio::spawn(async move { waiter.complete(proxy.carry_out(&ClientRequest::Op(op)).await) });
     }
 
-    async fn fence(&self) -> Result<(), Failure> {
+    async fn read_barrier(&self) -> Result<(), Failure> {
         self.proxy.read_revision().await.map(drop)
     }
 

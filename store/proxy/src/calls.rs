@@ -42,7 +42,7 @@ fn refused(method: Method) -> Status {
 }
 
 /// A client's watch, and whether it asked for progress notifications.
-struct Mine {
+struct ClientWatch {
     watch: ProxyWatch,
     notify: bool,
 }
@@ -194,7 +194,7 @@ impl Proxy {
         outbox: Outbox,
     ) -> Result<(), Status> {
         let names = HubStream::open(&store);
-        let mut mine: BTreeMap<i64, Mine> = BTreeMap::new();
+        let mut mine: BTreeMap<i64, ClientWatch> = BTreeMap::new();
         let (sender, mut news) = Proxy::news();
         let mut asking = true;
         // A requested progress notification: the revision to wait for, and whether it must list each watch.
@@ -239,7 +239,7 @@ impl Proxy {
                                         let notify = create.flags.progress_notify;
                                         let request = WatchRequest { start_revision, ..create };
                                         let watch = self.watch(local, request, sender.clone())?;
-                                        mine.insert(local, Mine { watch, notify });
+                                        mine.insert(local, ClientWatch { watch, notify });
                                     }
                                     Err(reason) => {
                                         let refused = Watched { watch_id: -1, created: true, canceled: true, reason, ..Watched::default() };

@@ -56,7 +56,7 @@ struct State {
     polls: HashMap<u64, Open>,
     past: VecDeque<(u64, Poll)>,
     next_watch: i64,
-    watches: HashMap<i64, Held>,
+    watches: HashMap<i64, WatchState>,
     links: Vec<MemberLink>,
 }
 
@@ -66,7 +66,7 @@ struct Open {
     refused: Arc<Notify>,
 }
 
-struct Held {
+struct WatchState {
     tally: Tally,
     request: WatchRequest,
     /// The client's watch id, and the channel for its events.
@@ -442,7 +442,7 @@ impl Proxy {
             let poll = if is_timed { Poll::timed() } else { Poll::default() };
             let open = Open { poll, done: Some(sender), refused: refused.clone() };
             state.polls.insert(number, open);
-            (number, Asked { proxy: self, number })
+            (number, RequestGuard { proxy: self, number })
         };
         let deadline = Instant::now() + self.patience;
         let count = self.endpoints.len();
@@ -482,7 +482,7 @@ impl Proxy {
         let Some(open) = state.polls.get(&number) else {
             return "synod: the answer came too late".to_owned();
         };
-        let (voted, same) = open.poll.standing();
+        let (voted, same) = open.poll.turnout();
         let mut parts = Vec::new();
         for (voter, name) in self.names.iter().enumerate() {
             let link = state.links.iter().find(|link| link.voter == Some(voter));
@@ -521,7 +521,7 @@ impl Proxy {
         let watch = state.next_watch;
         request.watch_id = watch;
         let tally = Tally::new(self.weak, request.start_revision);
-        let held = Held { tally, request, local, news };
+        let held = WatchState { tally, request, local, news };
         state.send_to_all(&Ask::Watch(held.begun_here()));
         state.watches.insert(watch, held);
         Ok(ProxyWatch { proxy: self.clone(), watch })
@@ -538,7 +538,7 @@ impl Proxy {
     }
 }
 
-impl Held {
+impl WatchState {
     /// The watch request for a member whose events start now.
     fn begun_here(&self) -> WatchRequest {
         WatchRequest { start_revision: self.tally.next, ..self.request.clone() }
@@ -550,12 +550,12 @@ impl Held {
 }
 
 /// An open request; dropping it forgets the request.
-struct Asked<'a> {
+struct RequestGuard<'a> {
     proxy: &'a Proxy,
     number: u64,
 }
 
-impl Drop for Asked<'_> {
+impl Drop for RequestGuard<'_> {
     fn drop(&mut self) {
         self.proxy.state.lock().polls.remove(&self.number);
     }

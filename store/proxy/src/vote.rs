@@ -71,7 +71,7 @@ impl Poll {
 
     /// The members that answered, and the largest number of equal answers.
     #[must_use]
-    pub fn standing(&self) -> (Vec<Voter>, usize) {
+    pub fn turnout(&self) -> (Vec<Voter>, usize) {
         let same = |answer: &Bytes| self.votes.values().filter(|vote| *vote == answer).count();
         (self.votes.keys().copied().collect(), self.votes.values().map(same).max().unwrap_or(0))
     }
@@ -91,7 +91,7 @@ pub const AHEAD_BYTES_MAX: usize = 32 << 20;
 
 /// The events of one member that are not agreed yet.
 #[derive(Debug, Default)]
-struct Said {
+struct MemberEvents {
     /// Whether the current connection has started to send events.
     begun: bool,
     ahead: VecDeque<(i64, Bytes)>,
@@ -106,7 +106,7 @@ pub struct Tally {
     weak: usize,
     /// The next revision to deliver.
     pub next: i64,
-    said: BTreeMap<Voter, Said>,
+    said: BTreeMap<Voter, MemberEvents>,
 }
 
 impl Tally {
@@ -118,7 +118,7 @@ impl Tally {
 
     /// A member starts to send events, or starts again, at [`Tally::next`].
     pub fn begin(&mut self, voter: Voter) {
-        self.said.insert(voter, Said { begun: true, upto: self.next - 1, ..Said::default() });
+        self.said.insert(voter, MemberEvents { begun: true, upto: self.next - 1, ..MemberEvents::default() });
     }
 
     /// A member's connection was lost: its events stay valid, but none follow until it starts again.
@@ -151,7 +151,7 @@ impl Tally {
         said.bytes += bytes.len();
         said.ahead.push_back((revision, bytes));
         if said.bytes > AHEAD_BYTES_MAX && said.ahead.len() > 1 {
-            *said = Said::default();
+            *said = MemberEvents::default();
             return false;
         }
         self.settle(news, lies);
@@ -176,7 +176,7 @@ impl Tally {
     /// The revision up to which f + 1 members have sent all events, and all of them were delivered.
     #[must_use]
     pub fn agreed(&self) -> i64 {
-        let complete = |said: &Said| match said.ahead.front() {
+        let complete = |said: &MemberEvents| match said.ahead.front() {
             Some((first, _)) => said.upto.min(first - 1),
             None => said.upto.max(self.next - 1),
         };
@@ -239,7 +239,7 @@ mod tests {
         assert_eq!(poll.vote(0, bytes("lie"), 2, &mut lies), None);
         assert_eq!(poll.vote(1, bytes("true"), 2, &mut lies), None);
         assert_eq!(poll.vote(1, bytes("true"), 2, &mut lies), None, "the same member again");
-        assert_eq!(poll.standing(), (vec![0, 1], 1));
+        assert_eq!(poll.turnout(), (vec![0, 1], 1));
         assert_eq!(lies, []);
         assert_eq!(poll.vote(2, bytes("true"), 2, &mut lies), Some(bytes("true")));
         assert_eq!(lies.iter().map(|lie| lie.voter).collect::<Vec<_>>(), [0]);

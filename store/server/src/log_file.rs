@@ -1,4 +1,4 @@
-//! A log file that is begun anew when it is large.
+//! A log file that is restarted when it is large.
 //!
 //! The old file is renamed to `NAME-TIME.EXTENSION`, as etcd names them.
 
@@ -81,7 +81,7 @@ impl Write for LogFile {
             && self.length > 0
             && self.length + line.len() as u64 > rotation.bytes_max
         {
-            // If that fails, the old file goes on.
+            // If that fails, the old file continues.
             let _ = self.rotate(&rotation);
         }
         self.file.write_all(line)?;

@@ -14,11 +14,11 @@ const SHARE: usize = 4;
 #[derive(Debug)]
 pub(crate) struct Cache {
     bytes_max: usize,
-    held: Mutex<Held>,
+    held: Mutex<CachedBlocks>,
 }
 
 #[derive(Debug, Default)]
-struct Held {
+struct CachedBlocks {
     /// Each block, and whether it was read.
     blocks: BTreeMap<Key, (Bytes, bool)>,
     queue: VecDeque<Key>,

@@ -20,7 +20,7 @@ impl Disk for Scratch {
     }
 
     fn create(&self, _: &str) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(Nameless(tempfile::tempfile_in(&self.0)?)))
+        Ok(Box::new(UnlinkedFile(tempfile::tempfile_in(&self.0)?)))
     }
 
     fn open(&self, _: &str) -> io::Result<Box<dyn DiskFile>> {
@@ -40,9 +40,9 @@ impl Disk for Scratch {
     }
 }
 
-struct Nameless(File);
+struct UnlinkedFile(File);
 
-impl DiskFile for Nameless {
+impl DiskFile for UnlinkedFile {
     fn length(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
     }

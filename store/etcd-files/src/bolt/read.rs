@@ -97,7 +97,7 @@ impl Db {
         &self,
         mut each: impl FnMut(&[u8], Option<&Entry>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut met = Met::new(self.meta.pages);
+        let mut met = VisitedPages::new(self.meta.pages);
         let mut buckets = Tree::new(self, self.page(self.meta.root, &mut met)?);
         while let Some((bucket, flags)) = buckets.next(&mut met)? {
             if flags & IS_BUCKET == 0 {
@@ -124,7 +124,7 @@ impl Db {
     }
 
     /// Reads a page, and those that belong to it.
-    fn page(&self, id: u64, met: &mut Met) -> Result<Page, Error> {
+    fn page(&self, id: u64, met: &mut VisitedPages) -> Result<Page, Error> {
         let page = Page::parse(id, self.run(id, met)?)?;
         if u64_at(&page.bytes, 0) == id {
             Ok(page)
@@ -133,7 +133,7 @@ impl Db {
         }
     }
 
-    fn run(&self, id: u64, met: &mut Met) -> Result<Bytes, Error> {
+    fn run(&self, id: u64, met: &mut VisitedPages) -> Result<Bytes, Error> {
         met.meet(id)?;
         let size = u64::from(self.meta.page_bytes);
         let mut bytes = vec![0; size as usize];
@@ -160,7 +160,7 @@ impl Db {
     }
 
     /// All pages that were not met must be free, and no others.
-    fn check_free(&self, mut met: Met) -> Result<(), Error> {
+    fn check_free(&self, mut met: VisitedPages) -> Result<(), Error> {
         let at = self.meta.freelist;
         if at == NO_FREELIST {
             return Ok(());
@@ -190,17 +190,17 @@ impl Db {
 }
 
 /// Which pages were met: none may be met twice.
-struct Met {
+struct VisitedPages {
     words: Vec<u64>,
     pages: u64,
 }
 
-impl Met {
+impl VisitedPages {
     /// Knows the two meta pages. `pages` is bounded by the length of the file.
-    fn new(pages: u64) -> Met {
+    fn new(pages: u64) -> VisitedPages {
         let mut words = vec![0; (pages / 64 + 1) as usize];
         words[0] = 0b11;
-        Met { words, pages }
+        VisitedPages { words, pages }
     }
 
     fn meet(&mut self, page: u64) -> Result<(), Error> {
@@ -295,7 +295,7 @@ impl<'a> Tree<'a> {
         Tree { db, path: vec![(root, 0)], last: Vec::new() }
     }
 
-    fn next(&mut self, met: &mut Met) -> Result<Option<(Entry, u32)>, Error> {
+    fn next(&mut self, met: &mut VisitedPages) -> Result<Option<(Entry, u32)>, Error> {
         while let Some((page, next)) = self.path.last_mut() {
             if *next == page.count {
                 self.path.pop();

@@ -37,7 +37,7 @@ pub trait Pairs: Send {
     /// If it cannot be read.
     fn advance(&mut self) -> io::Result<Option<(&[u8], &[u8])>>;
 
-    /// Begins anew.
+    /// Begins again.
     fn rewind(&mut self);
 }
 

@@ -77,7 +77,7 @@ struct Streaming {
     outbox: Outbox,
     form: Box<dyn Form>,
     /// The message that is being encoded in the background.
-    dressing: Option<oneshot::Receiver<Bytes>>,
+    rendering: Option<oneshot::Receiver<Bytes>>,
     /// The handler's result, until the end of the stream has been encoded.
     ended: Option<Result<(), Status>>,
     frames: FrameQueue,
@@ -138,8 +138,8 @@ impl Body {
         let frames = VecDeque::new();
         let is_endless = method.is_endless();
         let tally = Some(tally);
-        let (handler, dressing, ended) = (Some(handler), None, None);
-        let streaming = Streaming { handler, outbox, form, dressing, ended, frames, tally, is_endless };
+        let (handler, rendering, ended) = (Some(handler), None, None);
+        let streaming = Streaming { handler, outbox, form, rendering, ended, frames, tally, is_endless };
         Kind::Streaming(Box::new(streaming)).into()
     }
 
@@ -226,14 +226,14 @@ impl Streaming {
             if let Some(frame) = self.frames.pop_front() {
                 return Poll::Ready(Some(frame));
             }
-            if let Some(dressing) = &mut self.dressing {
-                let dressed = ready!(Pin::new(dressing).poll(context));
-                self.frames.push_back(Frame::data(dressed.expect("dressing a message does not fail")));
-                self.dressing = None;
+            if let Some(rendering) = &mut self.rendering {
+                let rendered = ready!(Pin::new(rendering).poll(context));
+                self.frames.push_back(Frame::data(rendered.expect("dressing a message does not fail")));
+                self.rendering = None;
                 continue;
             }
             if let Some(payload) = self.outbox.take() {
-                self.dressing = self.form.message(payload, &mut self.frames);
+                self.rendering = self.form.message(payload, &mut self.frames);
                 continue;
             }
             if let Some(handler) = &mut self.handler {

@@ -27,19 +27,19 @@ const GROWTH_DIVISOR: usize = 2;
 pub(super) struct BackgroundPieces {
     /// Produced, but not taken yet.
     ready: VecDeque<Bytes>,
-    source: Held,
+    source: SourceState,
     is_from_disk: bool,
     /// The size of all batches so far.
     made_bytes: usize,
 }
 
-enum Held {
+enum SourceState {
     Here(Source),
-    Away(oneshot::Receiver<Made>),
+    Away(oneshot::Receiver<Produced>),
     Over,
 }
 
-struct Made {
+struct Produced {
     pieces: VecDeque<Bytes>,
     /// `None` at the end.
     source: Option<Source>,
@@ -47,7 +47,12 @@ struct Made {
 
 impl BackgroundPieces {
     pub(super) fn new(source: Source, is_from_disk: bool) -> BackgroundPieces {
-        BackgroundPieces { ready: VecDeque::new(), source: Held::Here(source), is_from_disk, made_bytes: 0 }
+        BackgroundPieces {
+            ready: VecDeque::new(),
+            source: SourceState::Here(source),
+            is_from_disk,
+            made_bytes: 0,
+        }
     }
 
     /// The next piece; `None` at the end.
@@ -56,11 +61,11 @@ impl BackgroundPieces {
             if let Some(piece) = self.ready.pop_front() {
                 return Poll::Ready(Some(piece));
             }
-            self.source = match std::mem::replace(&mut self.source, Held::Over) {
-                Held::Here(source) => self.begin_batch(source),
-                Held::Away(mut away) => match Pin::new(&mut away).poll(context) {
+            self.source = match std::mem::replace(&mut self.source, SourceState::Over) {
+                SourceState::Here(source) => self.begin_batch(source),
+                SourceState::Away(mut away) => match Pin::new(&mut away).poll(context) {
                     Poll::Pending => {
-                        self.source = Held::Away(away);
+                        self.source = SourceState::Away(away);
                         return Poll::Pending;
                     }
                     Poll::Ready(made) => {
@@ -70,41 +75,41 @@ impl BackgroundPieces {
                         let reads_ahead = self.made_bytes >= FULL_BATCH_BYTES;
                         match made.source {
                             Some(source) if reads_ahead => self.begin_batch(source),
-                            source => source.map_or(Held::Over, Held::Here),
+                            source => source.map_or(SourceState::Over, SourceState::Here),
                         }
                     }
                 },
-                Held::Over => return Poll::Ready(None),
+                SourceState::Over => return Poll::Ready(None),
             };
         }
     }
 
-    fn begin_batch(&self, source: Source) -> Held {
+    fn begin_batch(&self, source: Source) -> SourceState {
         let bytes = (self.made_bytes / GROWTH_DIVISOR).clamp(FIRST_BATCH_BYTES, FULL_BATCH_BYTES);
         let work = move || make(source, bytes);
-        Held::Away(if self.is_from_disk { run_reading(work) } else { run_short(work) })
+        SourceState::Away(if self.is_from_disk { run_reading(work) } else { run_short(work) })
     }
 }
 
 /// The source is dropped in the background: it may hold the last reference to a large amount of memory.
 impl Drop for BackgroundPieces {
     fn drop(&mut self) {
-        match std::mem::replace(&mut self.source, Held::Over) {
-            Held::Over => {}
+        match std::mem::replace(&mut self.source, SourceState::Over) {
+            SourceState::Over => {}
             // A batch that was made ahead waits in the channel, with the source.
             held => drop_later(held),
         }
     }
 }
 
-fn make(mut source: Source, batch_bytes: usize) -> Made {
+fn make(mut source: Source, batch_bytes: usize) -> Produced {
     let (mut pieces, mut bytes) = (VecDeque::new(), 0);
     while bytes < batch_bytes {
-        let Some(piece) = source.next() else { return Made { pieces, source: None } };
+        let Some(piece) = source.next() else { return Produced { pieces, source: None } };
         bytes += piece.len();
         pieces.extend(Some(piece).filter(|piece| !piece.is_empty()));
     }
-    Made { pieces, source: Some(source) }
+    Produced { pieces, source: Some(source) }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use http_body::{Body as HttpBody, Frame};
 use synod_http2::frame::reason;
 
 use super::connection::Connection;
-use super::output::Turn;
+use super::output::WriteOutcome;
 use super::stream::{Piece, Request};
 use crate::body::Body;
 use crate::call::completions::ReadyStream;
@@ -179,18 +179,18 @@ impl Connection {
                 stream.progress.moved = self.ticks;
             }
             match turn {
-                Turn::More => self.output.turn_again(id),
-                Turn::Full => {
+                WriteOutcome::More => self.output.turn_again(id),
+                WriteOutcome::Full => {
                     self.output.turn_first(id);
                     break;
                 }
-                Turn::Written | Turn::Blocked => stream.sending.is_queued = false,
-                Turn::Ended if stream.is_closed_by_peer() => {
+                WriteOutcome::Written | WriteOutcome::Blocked => stream.sending.is_queued = false,
+                WriteOutcome::Ended if stream.is_closed_by_peer() => {
                     self.output.forget(stream);
                     self.streams.remove(&id);
                     continue;
                 }
-                Turn::Ended => {
+                WriteOutcome::Ended => {
                     // The rest of the request is not needed, which is no error (RFC 9113, 8.1).
                     self.reset(id, reason::NO_ERROR);
                     continue;

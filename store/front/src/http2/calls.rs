@@ -1,7 +1,7 @@
 //! The unary calls in flight on one connection, including those whose stream was reset.
 //!
 //! Writes and reads wait here by their stream ([`short`](crate::service::short)). One that expires is removed, and its
-//! outcome or fence finds nothing later: a connection never reuses a stream's id.
+//! outcome or read barrier finds nothing later: a connection never reuses a stream's id.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -22,8 +22,8 @@ use crate::service::Service;
 use crate::service::short::{Answer, CallFuture, OpenCall, PendingRead, PendingWrite, Progress};
 use crate::status::{self, Status};
 
-/// A fence, and the streams of the reads that share it.
-type Fence<'a> = Pin<Box<dyn Future<Output = (Vec<u32>, Result<(), Status>)> + Send + 'a>>;
+/// A read barrier, and the streams of the reads that share it.
+type Barrier<'a> = Pin<Box<dyn Future<Output = (Vec<u32>, Result<(), Status>)> + Send + 'a>>;
 
 /// The calls of a connection that have no answer yet.
 pub(super) struct Calls<'a, B> {
@@ -33,10 +33,10 @@ pub(super) struct Calls<'a, B> {
     /// The outcomes of writes.
     completed: VecDeque<CompletedCall>,
     reads: HashMap<u32, PendingRead<'a>, FixedState>,
-    /// The reads that arrived since the last fence was requested.
-    unfenced: Vec<u32>,
-    fences: FuturesUnordered<Fence<'a>>,
-    /// The reads that wait only for their turn, with the result of their fence.
+    /// The reads that arrived since the last read barrier was requested.
+    awaiting_barrier: Vec<u32>,
+    barriers: FuturesUnordered<Barrier<'a>>,
+    /// The reads that wait only for their turn, with the result of their read barrier.
     readable: VecDeque<(u32, Result<(), Status>)>,
     /// The deadlines of `writes` and `reads`.
     deadlines: Deadlines,
@@ -51,8 +51,8 @@ impl<'a, B: Backend> Calls<'a, B> {
             writes: HashMap::default(),
             completed: VecDeque::new(),
             reads: HashMap::default(),
-            unfenced: Vec::new(),
-            fences: FuturesUnordered::new(),
+            awaiting_barrier: Vec::new(),
+            barriers: FuturesUnordered::new(),
             readable: VecDeque::new(),
             deadlines: Deadlines::default(),
             running: FuturesUnordered::new(),
@@ -79,8 +79,8 @@ impl<'a, B: Backend> Calls<'a, B> {
                 self.deadlines.push(write.call.stream, write.call.deadline);
                 self.writes.insert(write.call.stream, write);
             }
-            Progress::Unfenced(read) => {
-                self.unfenced.push(read.call.stream);
+            Progress::AwaitsBarrier(read) => {
+                self.awaiting_barrier.push(read.call.stream);
                 self.keep_read(read);
             }
             Progress::Readable(read) => {
@@ -97,13 +97,13 @@ impl<'a, B: Backend> Calls<'a, B> {
         self.reads.insert(read.call.stream, read);
     }
 
-    /// Prepares a series of [`Calls::next_answer`]: takes the outcomes of writes, and requests one fence for the reads
+    /// Prepares a series of [`Calls::next_answer`]: takes the outcomes of writes, and requests one read barrier for the reads
     /// that have arrived.
     pub(super) fn refresh(&mut self, context: &mut Context<'_>) {
         self.completions.take_completed(&mut self.completed, context.waker());
-        if !self.unfenced.is_empty() {
-            let (service, streams) = (self.service, std::mem::take(&mut self.unfenced));
-            self.fences.push(Box::pin(async move { (streams, service.fence().await) }));
+        if !self.awaiting_barrier.is_empty() {
+            let (service, streams) = (self.service, std::mem::take(&mut self.awaiting_barrier));
+            self.barriers.push(Box::pin(async move { (streams, service.read_barrier().await) }));
         }
         let (writes, reads) = (&self.writes, &self.reads);
         let is_open = |stream| writes.contains_key(&stream) || reads.contains_key(&stream);
@@ -115,13 +115,13 @@ impl<'a, B: Backend> Calls<'a, B> {
         loop {
             let progress = if let Some(CompletedCall { call, outcome }) = self.completed.pop_front() {
                 self.writes.remove(&call).map(|write| self.service.end_write(write, outcome))
-            } else if let Some((stream, fenced)) = self.readable.pop_front() {
-                self.reads.remove(&stream).map(|read| match fenced {
+            } else if let Some((stream, outcome)) = self.readable.pop_front() {
+                self.reads.remove(&stream).map(|read| match outcome {
                     Ok(()) => self.service.end_read(read),
                     Err(status) => read.call.end(Err(status)),
                 })
-            } else if let Poll::Ready(Some((streams, fenced))) = self.fences.poll_next_unpin(context) {
-                self.readable.extend(streams.into_iter().map(|stream| (stream, fenced.clone())));
+            } else if let Poll::Ready(Some((streams, outcome))) = self.barriers.poll_next_unpin(context) {
+                self.readable.extend(streams.into_iter().map(|stream| (stream, outcome.clone())));
                 None
             } else if let Some(stream) = self.deadlines.next_expired(context) {
                 let call = self.writes.remove(&stream).map(|write| write.call);

@@ -18,12 +18,13 @@ use synod_http2::frame::{self, HEAD, Head, flag, kind, reason, setting};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::buffer::Buffer;
-use super::control::{Probe, Resets, check_dependency};
 use super::output::{Output, put_greeting};
-use super::receiving::Receiving;
-use super::request::{Asked, Call, FIELDS_MAX, Heads, Reader};
-use super::stream::{Held, Message, Piece, Request, STREAM_WINDOW, Stream};
-use super::upload::{Taken, Upload, UploadBody};
+use super::probe::Probe;
+use super::receiving::ReceiveWindow;
+use super::request::{Call, FIELDS_MAX, Heads, Reader, RequestKind};
+use super::resets::Resets;
+use super::stream::{Message, PartialMessage, Piece, Request, STREAM_WINDOW, Stream};
+use super::upload::{BytesRead, Upload, UploadBody};
 use crate::call::budget::{MemoryBudget, Share};
 use crate::call::completions::{Completions, ConnectionCall, ReadyStream};
 use crate::call::metadata::CertificateName;
@@ -88,7 +89,7 @@ pub(super) struct Connection {
     rest: Vec<u8>,
     pub(super) output: Output,
     pub(super) streams: HashMap<u32, Stream, FixedState>,
-    pub(super) taken: Taken,
+    pub(super) taken: BytesRead,
     pub(super) jobs: Vec<Job>,
     /// The messages of calls that arrived in one frame each.
     messages: Vec<u8>,
@@ -101,7 +102,7 @@ pub(super) struct Connection {
     pub(super) probe: Probe,
     /// A header block that CONTINUATION frames complete.
     block: Option<Block>,
-    pub(super) receiving: Receiving,
+    pub(super) receiving: ReceiveWindow,
     pub(super) greeted: bool,
     retiring: bool,
     gone: bool,
@@ -124,7 +125,15 @@ struct Block {
 }
 
 /// Success, or a connection error: code and reason.
-pub(super) type Checked = Result<(), (u32, &'static str)>;
+pub(super) type FrameResult = Result<(), (u32, &'static str)>;
+
+/// Checks the priority fields of a stream, which are otherwise unused (RFC 7540, 5.3.1).
+pub(super) fn check_dependency(stream: u32, [parent @ .., _weight]: [u8; 5]) -> FrameResult {
+    match u32::from_be_bytes(parent) & 0x7fff_ffff == stream {
+        true => Err((reason::PROTOCOL_ERROR, "a stream depends on itself")),
+        false => Ok(()),
+    }
+}
 
 impl Connection {
     /// A connection after the preface; `begun` holds the bytes already read behind it.
@@ -155,7 +164,7 @@ impl Connection {
             rest: Vec::new(),
             output,
             streams: HashMap::default(),
-            taken: Taken::default(),
+            taken: BytesRead::default(),
             jobs: Vec::new(),
             messages: Vec::new(),
             completions: Arc::default(),
@@ -164,7 +173,7 @@ impl Connection {
             resets: Resets::default(),
             probe: Probe::default(),
             block: None,
-            receiving: Receiving::new(CONNECTION_WINDOW),
+            receiving: ReceiveWindow::new(CONNECTION_WINDOW),
             greeted: false,
             retiring: false,
             gone: false,
@@ -250,7 +259,7 @@ impl Connection {
             frame::put_ping(self.output.control(), *b"alive???", 0);
         }
         self.output.shrink();
-        self.acknowledge_probe();
+        self.probe.acknowledge(&mut self.output);
         self.rest.shrink_to_fit();
         self.settings = 0;
         if self.block.as_ref().is_some_and(|block| self.ticks - block.since >= BLOCK_TICKS_MAX) {
@@ -337,7 +346,7 @@ impl Connection {
         }
     }
 
-    fn on_frame_in(&mut self, head: Head, payload: &[u8]) -> Checked {
+    fn on_frame_in(&mut self, head: Head, payload: &[u8]) -> FrameResult {
         if let Some(block) = &self.block
             && (head.kind != kind::CONTINUATION || head.stream != block.stream)
         {
@@ -362,7 +371,7 @@ impl Connection {
         }
     }
 
-    fn on_headers(&mut self, head: Head, payload: &[u8]) -> Checked {
+    fn on_headers(&mut self, head: Head, payload: &[u8]) -> FrameResult {
         if head.stream.is_multiple_of(2) {
             return Err((reason::PROTOCOL_ERROR, "a client's stream IDs must be odd"));
         }
@@ -383,7 +392,7 @@ impl Connection {
         Ok(())
     }
 
-    fn on_continuation(&mut self, head: Head, payload: &[u8]) -> Checked {
+    fn on_continuation(&mut self, head: Head, payload: &[u8]) -> FrameResult {
         let Some(mut block) = self.block.take() else {
             return Err((reason::PROTOCOL_ERROR, "CONTINUATION without a header block"));
         };
@@ -402,7 +411,7 @@ impl Connection {
         Ok(())
     }
 
-    fn on_block(&mut self, id: u32, is_last: bool, block: &[u8]) -> Checked {
+    fn on_block(&mut self, id: u32, is_last: bool, block: &[u8]) -> FrameResult {
         let wrong = |error: synod_http2::hpack::HpackError| {
             tracing::debug!(%error, "a header block cannot be read");
             (reason::COMPRESSION_ERROR, "a header block cannot be read")
@@ -430,19 +439,19 @@ impl Connection {
             return Ok(());
         }
         match asked {
-            Asked::Malformed => self.reset(id, reason::PROTOCOL_ERROR),
-            Asked::Plain(_, Some(1..)) if is_last => self.reset(id, reason::PROTOCOL_ERROR),
-            Asked::TooLarge => {
+            RequestKind::Malformed => self.reset(id, reason::PROTOCOL_ERROR),
+            RequestKind::Plain(_, Some(1..)) if is_last => self.reset(id, reason::PROTOCOL_ERROR),
+            RequestKind::TooLarge => {
                 self.open(id, Request::Done { closed: is_last });
                 self.push(id, Piece::Fields { status: Some(431), fields: Box::default(), is_last: true });
             }
-            Asked::Call(call) => {
+            RequestKind::Call(call) => {
                 self.open(id, Request::Collecting(call, None));
                 if is_last {
                     return self.on_end(id);
                 }
             }
-            Asked::Plain(request, announced) => {
+            RequestKind::Plain(request, announced) => {
                 let (upload, body) = Upload::new(id, announced, &self.taken, self.intake.share());
                 if is_last {
                     upload.end();
@@ -470,7 +479,7 @@ impl Connection {
         self.streams.insert(id, stream);
     }
 
-    fn on_data(&mut self, head: Head, payload: &[u8]) -> Checked {
+    fn on_data(&mut self, head: Head, payload: &[u8]) -> FrameResult {
         let id = head.stream;
         if self.is_idle(id) {
             return Err((reason::PROTOCOL_ERROR, "DATA on an idle stream"));
@@ -510,7 +519,7 @@ impl Connection {
                 stream.receiving.owe(length);
                 let held = held.get_or_insert_with(|| {
                     let deframer = Deframer::new(self.message_max);
-                    Box::new(Held { deframer, share: self.intake.share(), message: None })
+                    Box::new(PartialMessage { deframer, share: self.intake.share(), message: None })
                 });
                 if let Err(status) = held.push(data) {
                     stream.request = Request::Done { closed: is_last };
@@ -541,7 +550,7 @@ impl Connection {
     }
 
     /// The client has closed its side of a stream.
-    fn on_end(&mut self, id: u32) -> Checked {
+    fn on_end(&mut self, id: u32) -> FrameResult {
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
         if let Request::Uploading(upload) = &stream.request {
             match upload.is_complete() {

@@ -6,7 +6,7 @@
 //! | file | what |
 //! |---|---|
 //! | `connection` | inbound frames, and the errors of a peer |
-//! | `control` | control frames, and streams that are idle or closed |
+//! | `control`, `probe`, `resets` | control frames, and streams that are idle or closed |
 //! | `windows` | settings and flow control |
 //! | `answers` | responses, queued while flow control blocks them |
 //! | `stream` | the state of a stream |
@@ -38,8 +38,10 @@ mod control;
 mod deadlines;
 pub(crate) mod fuzzing;
 mod output;
+mod probe;
 mod receiving;
 mod request;
+mod resets;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -201,7 +203,7 @@ impl<B: Backend> Driver<'_, B> {
             self.connection.give_back_windows();
             self.carry_events(context);
             self.pump();
-            self.connection.acknowledge_probe_if_due();
+            self.connection.probe.acknowledge_if_due(&mut self.connection.output);
             self.closing.note_write(self.connection.buffer().len());
             if self.connection.buffer().is_long() {
                 return Poll::Ready(Ok(Pause::LongWrite));

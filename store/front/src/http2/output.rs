@@ -67,7 +67,7 @@ enum Table {
 }
 
 /// The result of writing from a stream's queue.
-pub(super) enum Turn {
+pub(super) enum WriteOutcome {
     /// The queue is empty.
     Written,
     /// The response is complete.
@@ -225,13 +225,13 @@ impl Output {
     }
 
     /// Writes from a stream's queue, at most one data frame.
-    pub(super) fn take_turn(&mut self, id: u32, stream: &mut Stream) -> Turn {
+    pub(super) fn take_turn(&mut self, id: u32, stream: &mut Stream) -> WriteOutcome {
         let mut had_data = false;
         loop {
             if self.is_full() {
-                return Turn::Full;
+                return WriteOutcome::Full;
             }
-            let Some(piece) = stream.sending.pieces.front_mut() else { return Turn::Written };
+            let Some(piece) = stream.sending.pieces.front_mut() else { return WriteOutcome::Written };
             let ended = match piece {
                 Piece::GrpcHead => {
                     self.put_grpc_head(id);
@@ -251,13 +251,17 @@ impl Output {
                 }
                 Piece::Data { bytes, is_last } => {
                     if had_data {
-                        return Turn::More;
+                        return WriteOutcome::More;
                     }
                     let whole = bytes.len();
                     let room = self.window.min(stream.sending.window).max(0) as usize;
                     let now = whole.min(self.frame_max).min(room);
                     if now == 0 && whole > 0 {
-                        return if stream.sending.window <= 0 { Turn::Blocked } else { Turn::Full };
+                        return if stream.sending.window <= 0 {
+                            WriteOutcome::Blocked
+                        } else {
+                            WriteOutcome::Full
+                        };
                     }
                     let part = bytes.split_to(now);
                     let ended = *is_last && bytes.is_empty();
@@ -272,9 +276,9 @@ impl Output {
                     had_data = true;
                     if now < whole {
                         return match () {
-                            () if stream.sending.window <= 0 => Turn::Blocked,
-                            () if self.window <= 0 => Turn::Full,
-                            () => Turn::More,
+                            () if stream.sending.window <= 0 => WriteOutcome::Blocked,
+                            () if self.window <= 0 => WriteOutcome::Full,
+                            () => WriteOutcome::More,
                         };
                     }
                     ended
@@ -282,7 +286,7 @@ impl Output {
             };
             stream.sending.pieces.pop_front();
             if ended {
-                return Turn::Ended;
+                return WriteOutcome::Ended;
             }
         }
     }
@@ -482,12 +486,12 @@ mod tests {
         let (mut output, mut decoder) = (Output::new(), Decoder::default());
         let mut stream = stream(3);
         output.push(&mut stream, Piece::Data { bytes: Bytes::from_static(b"abcdef"), is_last: true });
-        assert!(matches!(output.take_turn(1, &mut stream), Turn::Blocked));
+        assert!(matches!(output.take_turn(1, &mut stream), WriteOutcome::Blocked));
         assert_eq!(read(&mut output, &mut decoder), [(kind::DATA, 0, "abc".to_owned())]);
         (stream.sending.window, output.window) = (10, 0);
-        assert!(matches!(output.take_turn(1, &mut stream), Turn::Full));
+        assert!(matches!(output.take_turn(1, &mut stream), WriteOutcome::Full));
         assert!(output.widen(10));
-        assert!(matches!(output.take_turn(1, &mut stream), Turn::Ended));
+        assert!(matches!(output.take_turn(1, &mut stream), WriteOutcome::Ended));
         assert_eq!(read(&mut output, &mut decoder), [(kind::DATA, 1, "def".to_owned())]);
         assert_eq!((output.held(), stream.sending.bytes), (0, 0));
         assert!(!output.widen(WINDOW_MAX as u32));
@@ -518,7 +522,7 @@ mod tests {
         let sent = [Bytes::from_static(b"ab"), long(1), long(2), Bytes::from_static(b"cd")];
         for bytes in sent.clone() {
             output.push(&mut stream, Piece::Data { bytes, is_last: false });
-            assert!(matches!(output.take_turn(1, &mut stream), Turn::Written));
+            assert!(matches!(output.take_turn(1, &mut stream), WriteOutcome::Written));
         }
         assert_eq!(output.held(), 4 * frame::HEAD + 2 * LONG_BYTES + 4);
 

@@ -1,16 +1,16 @@
 //! How much a peer may still send, on a connection or a stream (RFC 9113, 5.2).
 
 /// The receive window of a connection or a stream.
-pub(super) struct Receiving {
+pub(super) struct ReceiveWindow {
     /// What the peer may still send.
     window: i64,
     /// Bytes consumed from the window and not returned by WINDOW_UPDATE yet.
     owed: u32,
 }
 
-impl Receiving {
-    pub(super) fn new(window: u32) -> Receiving {
-        Receiving { window: i64::from(window), owed: 0 }
+impl ReceiveWindow {
+    pub(super) fn new(window: u32) -> ReceiveWindow {
+        ReceiveWindow { window: i64::from(window), owed: 0 }
     }
 
     /// Counts received bytes; false if the peer was not allowed to send as many.

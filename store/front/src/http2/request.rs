@@ -59,17 +59,17 @@ impl KnownCall {
     }
 
     /// The call; `block` is remembered if it will mean the same again.
-    fn sent_as(&mut self, block: &[u8], is_repeatable: bool) -> Asked {
+    fn sent_as(&mut self, block: &[u8], is_repeatable: bool) -> RequestKind {
         self.block.clear();
         if is_repeatable && block.len() <= KNOWN_BYTES_MAX {
             self.block.extend_from_slice(block);
         }
-        Asked::Call(self.call.clone())
+        RequestKind::Call(self.call.clone())
     }
 }
 
 /// The request in a header block.
-pub(super) enum Asked {
+pub(super) enum RequestKind {
     /// A unary gRPC call for the fast path.
     Call(Call),
     /// Any other request, for the general path, with its content-length.
@@ -111,14 +111,14 @@ impl Reader {
     }
 
     /// Decodes the header block of a request.
-    pub(super) fn request(&mut self, block: &[u8]) -> Result<Asked, HpackError> {
+    pub(super) fn request(&mut self, block: &[u8]) -> Result<RequestKind, HpackError> {
         if let Some(known) = self.known.iter().find(|known| known.block == block && !block.is_empty()) {
-            return Ok(Asked::Call(known.call.clone()));
+            return Ok(RequestKind::Call(known.call.clone()));
         }
         let decoded = self.decode(block)?;
         if decoded.cut {
             self.fields = Vec::new();
-            return Ok(Asked::TooLarge);
+            return Ok(RequestKind::TooLarge);
         }
         if let Some(known) =
             self.known.iter_mut().find_map(|known| known.adopts(&self.fields).then_some(known))
@@ -127,16 +127,18 @@ impl Reader {
             return Ok(known.sent_as(block, decoded.repeatable));
         }
         let fields = std::mem::take(&mut self.fields);
-        let Some(request) = assemble(&fields) else { return Ok(Asked::Malformed) };
+        let Some(request) = assemble(&fields) else { return Ok(RequestKind::Malformed) };
         if request.headers().contains_key(header::CONTENT_LENGTH) {
             // Only the general path counts the bytes of a body. gRPC clients send no length.
             let length = content_length(request.headers());
-            return Ok(length.map_or(Asked::Malformed, |_| Asked::Plain(Box::new(request), length)));
+            return Ok(
+                length.map_or(RequestKind::Malformed, |_| RequestKind::Plain(Box::new(request), length))
+            );
         }
-        let Some(call) = self.call(&request) else { return Ok(Asked::Plain(Box::new(request), None)) };
+        let Some(call) = self.call(&request) else { return Ok(RequestKind::Plain(Box::new(request), None)) };
         // A call with a span is never sent again.
         if call.metadata.parent.is_some() || fields.iter().map(Field::size).sum::<usize>() > KNOWN_BYTES_MAX {
-            return Ok(Asked::Call(call));
+            return Ok(RequestKind::Call(call));
         }
         if self.known.len() == KNOWN_MAX {
             self.known.remove(0);
@@ -272,12 +274,12 @@ mod tests {
         ("te", "trailers"),
     ];
 
-    fn what(asked: Result<Asked, HpackError>) -> &'static str {
+    fn what(asked: Result<RequestKind, HpackError>) -> &'static str {
         match asked {
-            Ok(Asked::Call(_)) => "call",
-            Ok(Asked::Plain(..)) => "plain",
-            Ok(Asked::TooLarge) => "too large",
-            Ok(Asked::Malformed) => "malformed",
+            Ok(RequestKind::Call(_)) => "call",
+            Ok(RequestKind::Plain(..)) => "plain",
+            Ok(RequestKind::TooLarge) => "too large",
+            Ok(RequestKind::Malformed) => "malformed",
             Err(_) => "error",
         }
     }
@@ -351,7 +353,7 @@ mod tests {
             put(&mut sent, b"grpc-timeout", timeout.as_bytes());
             put_literal(&mut sent, b"token", token.as_bytes());
             match reader.request(&sent) {
-                Ok(Asked::Call(call)) => Some(call),
+                Ok(RequestKind::Call(call)) => Some(call),
                 _ => None,
             }
         };

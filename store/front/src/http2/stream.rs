@@ -10,7 +10,7 @@ use http::HeaderMap;
 use synod_http2::frame;
 use synod_kv::watch::StreamId;
 
-use super::receiving::Receiving;
+use super::receiving::ReceiveWindow;
 use super::request::Call;
 use super::upload::Upload;
 use crate::body::Body;
@@ -25,15 +25,15 @@ pub(super) const STREAM_WINDOW: u32 = 1 << 20;
 /// A stream, from HEADERS until both sides have closed.
 pub(super) struct Stream {
     pub request: Request,
-    pub receiving: Receiving,
-    pub sending: Sending,
+    pub receiving: ReceiveWindow,
+    pub sending: SendState,
     /// The rest of the response.
     pub rest: Rest,
     pub progress: Progress,
 }
 
 /// What is being sent of a response.
-pub(super) struct Sending {
+pub(super) struct SendState {
     /// The send window.
     pub window: i64,
     /// The queued pieces.
@@ -68,7 +68,7 @@ pub(super) struct Rest {
 /// The state of the request.
 pub(super) enum Request {
     /// A unary call whose message is incomplete.
-    Collecting(Call, Option<Box<Held>>),
+    Collecting(Call, Option<Box<PartialMessage>>),
     /// A body that is read piece by piece.
     Uploading(Arc<Upload>),
     /// Complete, or no longer needed.
@@ -98,14 +98,14 @@ impl Message {
 }
 
 /// A unary call's message that arrives in several frames.
-pub(super) struct Held {
+pub(super) struct PartialMessage {
     pub deframer: Deframer,
     pub share: Share,
     /// The complete message, until the client closes the stream.
     pub message: Option<Bytes>,
 }
 
-impl Held {
+impl PartialMessage {
     /// Adds data.
     ///
     /// # Errors
@@ -148,8 +148,8 @@ impl Stream {
     pub(super) fn new(request: Request, send_window: i64, now: u32) -> Stream {
         Stream {
             request,
-            receiving: Receiving::new(STREAM_WINDOW),
-            sending: Sending { window: send_window, pieces: VecDeque::new(), bytes: 0, is_queued: false },
+            receiving: ReceiveWindow::new(STREAM_WINDOW),
+            sending: SendState { window: send_window, pieces: VecDeque::new(), bytes: 0, is_queued: false },
             rest: Rest::default(),
             progress: Progress { opened: now, moved: now, is_endless: false },
         }

@@ -8,7 +8,7 @@ use synod_http2::frame::{self, flag, kind};
 use synod_http2::hpack;
 
 use super::connection::{Connection, Job};
-use super::control::{PROBE, PROBE_BYTES};
+use super::probe::{PROBE, PROBE_BYTES};
 use super::request::Heads;
 use crate::call::budget::MemoryBudget;
 use crate::call::payload::Payload;
@@ -77,7 +77,7 @@ fn a_bandwidth_probe_waits_for_data() {
     let acknowledgements = |connection: &mut Connection| {
         connection.pump();
         connection.drain_output(true);
-        connection.acknowledge_probe_if_due();
+        connection.probe.acknowledge_if_due(&mut connection.output);
         connection.output.control().split()
     };
     let response = |bytes| {

@@ -18,10 +18,10 @@ use crate::call::budget::Share;
 /// The client reset the stream or disconnected.
 #[derive(Debug, thiserror::Error)]
 #[error("the client closed the stream before the request was complete")]
-pub(crate) struct Gone;
+pub(crate) struct ClientGone;
 
 /// Bytes read since the connection last looked, by stream.
-pub(super) type Taken = Arc<Mutex<Vec<(u32, usize)>>>;
+pub(super) type BytesRead = Arc<Mutex<Vec<(u32, usize)>>>;
 
 /// The connection's end of a request body.
 pub(super) struct Upload(Mutex<State>);
@@ -42,7 +42,7 @@ impl Upload {
     pub(super) fn new(
         stream: u32,
         announced: Option<u64>,
-        taken: &Taken,
+        taken: &BytesRead,
         share: Share,
     ) -> (Arc<Upload>, UploadBody) {
         let waiting = BytesMut::new();
@@ -114,17 +114,17 @@ fn wake(mut state: MutexGuard<'_, State>) {
 pub(crate) struct UploadBody {
     upload: Arc<Upload>,
     stream: u32,
-    taken: Taken,
+    taken: BytesRead,
 }
 
 impl Body for UploadBody {
     type Data = Bytes;
-    type Error = Gone;
+    type Error = ClientGone;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Gone>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, ClientGone>>> {
         let mut state = self.upload.0.lock();
         if !state.waiting.is_empty() {
             let piece = std::mem::take(&mut state.waiting).freeze();
@@ -134,7 +134,7 @@ impl Body for UploadBody {
             return Poll::Ready(Some(Ok(Frame::data(piece))));
         }
         if state.gone {
-            return Poll::Ready(Some(Err(Gone)));
+            return Poll::Ready(Some(Err(ClientGone)));
         }
         if state.ended {
             return Poll::Ready(None);

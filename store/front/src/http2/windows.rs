@@ -2,13 +2,13 @@
 
 use synod_http2::frame::{self, Head, WINDOW_MAX, flag, reason, setting};
 
-use super::connection::{CONNECTION_WINDOW, Checked, Connection};
+use super::connection::{CONNECTION_WINDOW, Connection, FrameResult};
 
 /// SETTINGS frames of a connection within ten seconds; with more it is closed.
 const SETTINGS_MAX: u32 = 1000;
 
 impl Connection {
-    pub(super) fn on_settings(&mut self, head: Head, payload: &[u8]) -> Checked {
+    pub(super) fn on_settings(&mut self, head: Head, payload: &[u8]) -> FrameResult {
         if head.stream != 0 {
             return Err((reason::PROTOCOL_ERROR, "SETTINGS on a stream"));
         }
@@ -60,7 +60,7 @@ impl Connection {
     }
 
     /// Changes the send windows of all streams (RFC 9113, 6.9.2); they may become negative.
-    fn widen_streams(&mut self, more: i64) -> Checked {
+    fn widen_streams(&mut self, more: i64) -> FrameResult {
         for (id, stream) in &mut self.streams {
             stream.sending.window += more;
             if stream.sending.window > WINDOW_MAX {
@@ -73,7 +73,7 @@ impl Connection {
         Ok(())
     }
 
-    pub(super) fn on_window_update(&mut self, head: Head, payload: &[u8]) -> Checked {
+    pub(super) fn on_window_update(&mut self, head: Head, payload: &[u8]) -> FrameResult {
         let increment: [u8; 4] = payload
             .try_into()
             .map_err(|_| (reason::FRAME_SIZE_ERROR, "WINDOW_UPDATE must have four bytes"))?;

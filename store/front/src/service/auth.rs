@@ -133,7 +133,7 @@ impl<B: Backend> Service<B> {
 
     pub(super) async fn auth_status(&self, body: Bytes) -> Result<Payload, Status> {
         let _: pb::AuthStatusRequest = decode(body)?;
-        self.fence_if_any().await?;
+        self.read_barrier_if_any().await?;
         let header = Some(self.header_now().message());
         let store = self.backend.store().read();
         let (enabled, auth_revision) = (store.is_guarded(), store.auth().revision());
@@ -206,7 +206,7 @@ impl<B: Backend> Service<B> {
 
     async fn ready_for_users(&self) -> Result<(), Status> {
         self.allow(Call::Users, Level::Linearizable)?;
-        self.fence().await
+        self.read_barrier().await
     }
 
     /// Checks a password, and returns a token.
@@ -215,7 +215,7 @@ impl<B: Backend> Service<B> {
         if !self.is_guarded() {
             return Err(OpError::AuthNotEnabled.into());
         }
-        self.fence().await?;
+        self.read_barrier().await?;
         for _ in 0..LOGIN_ATTEMPTS_MAX {
             let (hash, revision) = {
                 let store = self.backend.store().read();

@@ -46,7 +46,7 @@ struct Identified {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Proof {
     /// By something that the cluster still accepts: what counts is what the user may do now.
-    Standing,
+    Current,
     /// By a signed token, which is void after any change of users and roles.
     AtRevision,
 }
@@ -134,7 +134,7 @@ impl Requester {
         let Some(identified) = &self.0 else { return Err(OpError::UserEmpty) };
         let Identified { caller, proof } = &**identified;
         let revision = match proof {
-            Proof::Standing => auth.revision(),
+            Proof::Current => auth.revision(),
             Proof::AtRevision => caller.revision,
         };
         Ok(Caller { name: caller.name.clone(), revision })
@@ -215,7 +215,7 @@ impl<B: Backend> Service<B> {
     fn unapplied_login(&self, metadata: &Metadata) -> Option<u64> {
         let TokenKind::Simple { .. } = self.options.auth.tokens else { return None };
         let (_, index) = parts(token_text(metadata.credentials.token.as_ref()?)?)?;
-        (self.backend.standing().applied < index).then_some(index)
+        (self.backend.status().applied < index).then_some(index)
     }
 
     /// The user of a call, by the logins that this member has applied.
@@ -228,12 +228,12 @@ impl<B: Backend> Service<B> {
                 let token = token_text(token).ok_or(OpError::TokenInvalid)?;
                 let (known, proof) = match &self.options.auth.tokens {
                     TokenKind::Jwt(jwt) => (jwt.verify(token), Proof::AtRevision),
-                    TokenKind::Simple { ttl } => (self.logged_in(token, *ttl), Proof::Standing),
+                    TokenKind::Simple { ttl } => (self.logged_in(token, *ttl), Proof::Current),
                 };
                 (known.ok_or(OpError::TokenInvalid)?, proof)
             }
             (None, Some(name)) if self.options.auth.has_certificate_users && !name.is_empty() => {
-                (Caller { name: name.clone(), revision: 0 }, Proof::Standing)
+                (Caller { name: name.clone(), revision: 0 }, Proof::Current)
             }
             (None, _) => return Err(OpError::UserEmpty),
         };
@@ -264,7 +264,7 @@ impl<B: Backend> Service<B> {
         match self.signed(who, op) {
             Ok(signed) => Ok(signed),
             Err(_) => {
-                self.fence_if_any().await?;
+                self.read_barrier_if_any().await?;
                 Ok(self.signed(who, op)?)
             }
         }
@@ -283,7 +283,7 @@ impl<B: Backend> Service<B> {
             let signed = self.signed_now(who, &op).await?;
             match self.order(signed).await {
                 Err(old) if attempts < ATTEMPTS_MAX && old == OpError::AuthRevisionOld.into() => {
-                    self.fence_if_any().await?;
+                    self.read_barrier_if_any().await?;
                 }
                 outcome => return outcome,
             }

@@ -54,7 +54,7 @@ impl<B: Backend> Service<B> {
     pub(super) async fn member_list(&self, body: Bytes) -> Result<Payload, Status> {
         let request: pb::MemberListRequest = decode(body)?;
         if request.linearizable {
-            self.fence_if_any().await?;
+            self.read_barrier_if_any().await?;
         }
         // The response headers of this service have no revision.
         let header = Some(self.header(0).message());
@@ -82,7 +82,7 @@ impl<B: Backend> Service<B> {
         // A barrier would need the second voter, which has not started. The first one has made the change itself.
         let others = self.members().iter().filter(|member| !member.is_learner && member.id != id.0).count();
         if is_learner || others > 1 {
-            self.fence_if_any().await?;
+            self.read_barrier_if_any().await?;
         }
         let member = pb::Member { id: id.0, peer_urls, is_learner, ..Default::default() };
         let header = Some(self.header(0).message());
@@ -94,7 +94,7 @@ impl<B: Backend> Service<B> {
         self.allow(Call::Reconfigure, Level::Linearizable)?;
         self.change(Edit::Remove(NodeId(request.id))).await?;
         if request.id != self.backend.identity().member.0 {
-            self.fence_if_any().await?;
+            self.read_barrier_if_any().await?;
         }
         let mut members = self.members();
         members.retain(|member| member.id != request.id);
@@ -106,7 +106,7 @@ impl<B: Backend> Service<B> {
         self.allow(Call::Reconfigure, Level::Linearizable)?;
         let peer_urls = texts(&addresses(&request.peer_urls)?);
         self.change(Edit::Update { id: NodeId(request.id), peer_urls }).await?;
-        self.fence_if_any().await?;
+        self.read_barrier_if_any().await?;
         let header = Some(self.header(0).message());
         Ok(Payload::encode(&pb::MemberUpdateResponse { header, members: self.members() }))
     }
@@ -115,7 +115,7 @@ impl<B: Backend> Service<B> {
         let request: pb::MemberPromoteRequest = decode(body)?;
         self.allow(Call::Reconfigure, Level::Linearizable)?;
         self.change(Edit::Promote(NodeId(request.id))).await?;
-        self.fence_if_any().await?;
+        self.read_barrier_if_any().await?;
         let header = Some(self.header(0).message());
         Ok(Payload::encode(&pb::MemberPromoteResponse { header, members: self.members() }))
     }

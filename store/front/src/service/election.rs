@@ -78,7 +78,7 @@ impl<B: Backend> Service<B> {
     pub(super) async fn leader(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         let request: pb::LeaderRequest = decode(body)?;
         self.allow_queue()?;
-        self.fence().await?;
+        self.read_barrier().await?;
         let (leader, revision) = {
             let (store, queue) = (self.backend.store().read(), KeyQueue::of(&request.name));
             who.check(&store, |auth, caller| auth.read(caller, &queue.front()))?;
@@ -109,12 +109,12 @@ impl<B: Backend> Service<B> {
     ) -> Result<(), Status> {
         let request: pb::LeaderRequest = decode(inbox.first().await?)?;
         self.allow_queue()?;
-        self.fence().await?;
+        self.read_barrier().await?;
         let queue = KeyQueue::of(&request.name);
         loop {
             // Again for each leader: the token may have expired since, and ends the stream then.
             let who = self.identify(metadata).await?;
-            let Seen { revision, kv, next } = self.current_leader(&who, &queue).await?;
+            let ObservedLeader { revision, kv, next } = self.current_leader(&who, &queue).await?;
             let watch = WatchRequest { start_revision: next, ..watch_of(kv.key.clone()) };
             self.send_leader(&outbox, revision, kv).await;
             let listening = self.listen();
@@ -139,7 +139,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// The current leader, or the next one if there is none.
-    async fn current_leader(&self, who: &Requester, queue: &KeyQueue) -> Result<Seen, Status> {
+    async fn current_leader(&self, who: &Requester, queue: &KeyQueue) -> Result<ObservedLeader, Status> {
         loop {
             let listening = self.listen();
             let oldest = {
@@ -152,14 +152,14 @@ impl<B: Backend> Service<B> {
                 oldest
             };
             if let Some(kv) = first_of(oldest.kvs).await? {
-                return Ok(Seen { revision: oldest.revision, kv, next: oldest.revision + 1 });
+                return Ok(ObservedLeader { revision: oldest.revision, kv, next: oldest.revision + 1 });
             }
             let WatchOutput::Events { batches, .. } = listening.next().await else { continue };
             for batch in batches {
                 let events = decode::<WatchResponse>(batch.bytes.clone())?.events;
                 if let Some(kv) = events.into_iter().find_map(|event| event.kv) {
                     let revision = kv.mod_revision;
-                    return Ok(Seen { revision, kv, next: revision + 1 });
+                    return Ok(ObservedLeader { revision, kv, next: revision + 1 });
                 }
             }
         }
@@ -167,7 +167,7 @@ impl<B: Backend> Service<B> {
 }
 
 /// A leader and its value, as read.
-struct Seen {
+struct ObservedLeader {
     /// The revision for the response header.
     revision: i64,
     kv: KeyValue,

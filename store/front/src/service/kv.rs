@@ -136,14 +136,14 @@ fn gather_reads(txn: &Txn, reads: &mut Vec<RangeRequest>, compared: &mut Vec<Ran
 }
 
 /// The reserved memory for a response in one piece.
-struct Room {
+struct Reservation {
     share: Share,
     /// Whether the range is too large to read on the event loop.
     is_broad: bool,
 }
 
 /// A range that is read from a frozen view, after counting.
-struct Broad {
+struct FrozenRange {
     head: Bytes,
     tail: Bytes,
     cursor: RangeCursor,
@@ -151,11 +151,11 @@ struct Broad {
     bytes: usize,
 }
 
-impl Broad {
-    fn count(view: Arc<View>, range: &RangeRequest, header: &reply::Header) -> Result<Broad, OpError> {
+impl FrozenRange {
+    fn count(view: Arc<View>, range: &RangeRequest, header: &reply::Header) -> Result<FrozenRange, OpError> {
         let cursor = RangeCursor::new(view, range)?;
         let (head, tail) = reply::range_ends(header, &cursor.summary());
-        Ok(Broad { head, tail, bytes: cursor.remaining_bytes() as usize, cursor })
+        Ok(FrozenRange { head, tail, bytes: cursor.remaining_bytes() as usize, cursor })
     }
 
     /// The response in one piece; may wait for the disk.
@@ -211,13 +211,13 @@ impl<B: Backend> Service<B> {
         let turn = if range.range_end.is_empty() { None } else { Some(self.broad.acquire().await) };
         let view = self.freeze_for(who, &range)?;
         let (header, is_from_disk) = (self.header(view.revision()), view.has_values_on_disk());
-        let counting = move || Broad::count(view, &range, &header);
+        let counting = move || FrozenRange::count(view, &range, &header);
         let broad = if turn.is_some() { run_long(counting).await?? } else { counting()? };
         drop(turn);
         if broad.bytes <= NARROW_BYTES || broad.cursor.summary().pairs == 1 {
             return Ok(run_reading(|| broad.whole()).await.map_err(failed)??);
         }
-        let Broad { head, tail, mut cursor, bytes } = broad;
+        let FrozenRange { head, tail, mut cursor, bytes } = broad;
         let mut share = self.backlog.share();
         share.set(cursor.held_bytes())?;
         let length = head.len() + tail.len() + bytes;
@@ -240,7 +240,11 @@ impl<B: Backend> Service<B> {
 
     /// Reserves memory for the results of these reads, or refuses them before any change. Also determines whether they,
     /// and the compared ranges, are too large for the event loop.
-    async fn make_room(&self, reads: Vec<RangeRequest>, compared: &[RangeRequest]) -> Result<Room, Status> {
+    async fn make_room(
+        &self,
+        reads: Vec<RangeRequest>,
+        compared: &[RangeRequest],
+    ) -> Result<Reservation, Status> {
         let mut share = self.backlog.share();
         let (breadth, bytes) = {
             let store = self.backend.store().read();
@@ -248,7 +252,7 @@ impl<B: Backend> Service<B> {
             let breadth = |range: &RangeRequest| view.breadth(range, BREADTH_MAX);
             let breadth = reads.iter().chain(compared).map(breadth).sum::<usize>();
             match breadth {
-                ..UNCOUNTED => return Ok(Room { share, is_broad: false }),
+                ..UNCOUNTED => return Ok(Reservation { share, is_broad: false }),
                 UNCOUNTED..BREADTH_MAX => {
                     (breadth, Some(reads.iter().map(|range| view.range_bytes(range)).sum::<u64>()))
                 }
@@ -267,7 +271,7 @@ impl<B: Backend> Service<B> {
             return Err(status::answer_too_large());
         }
         share.set(bytes as usize)?;
-        Ok(Room { is_broad: breadth >= BREADTH_MAX || share.bytes() > NARROW_BYTES, share })
+        Ok(Reservation { is_broad: breadth >= BREADTH_MAX || share.bytes() > NARROW_BYTES, share })
     }
 
     /// A view for a range that its caller may read.
@@ -381,7 +385,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Reserves memory for the reads of a transaction.
-    async fn room_for(&self, txn: &Txn) -> Result<Option<Room>, Status> {
+    async fn room_for(&self, txn: &Txn) -> Result<Option<Reservation>, Status> {
         if !covers_ranges(txn) {
             return Ok(None);
         }
@@ -421,7 +425,7 @@ impl<B: Backend> Service<B> {
         let Some(body) = inbox.next().await? else { return Err(crate::call::stream::no_request()) };
         let range = request::range(body)?;
         range.validate_stream()?;
-        if self.backend.standing().role == Role::Learner && !range.serializable {
+        if self.backend.status().role == Role::Learner && !range.serializable {
             return Err(status::learner());
         }
         self.ready_to_read(metadata, range.serializable, read_of(range.revision)).await?;

@@ -64,7 +64,7 @@ impl<B: Backend> Service<B> {
         self.allow(Call::Lease, Level::Linearizable)?;
         if request.keys {
             // The result must include keys attached through any member before.
-            self.fence_if_any().await?;
+            self.read_barrier_if_any().await?;
             self.check_lease(who, Touch::Read, request.id)?;
         }
         let time = self.backend.lease_time(request.id).await.map_err(Status::from)?;

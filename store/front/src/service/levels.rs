@@ -1,8 +1,8 @@
 //! Consistency levels: what a read waits for before it accesses the store.
 //!
-//! A linearizable read waits for a fence. Sequential and causal reads wait until this replica has applied up to the
+//! A linearizable read waits for a read barrier. Sequential and causal reads wait until this replica has applied up to the
 //! client's session tokens. An eventual read waits for nothing, unless `synod-max-staleness` is given: then a recent
-//! fence must prove that this replica was up to date within the bound; one fence serves all reads within it. The
+//! read barrier must prove that this replica was up to date within the bound; one read barrier serves all reads within it. The
 //! contract is checked first.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -67,7 +67,7 @@ impl<B: Backend> Service<B> {
         let level = metadata.level(serializable);
         self.allow_read(call, level)?;
         if level == Level::Linearizable {
-            return self.fence().await;
+            return self.read_barrier().await;
         }
         match metadata.extensions.staleness_max {
             None => Ok(()),
@@ -75,9 +75,9 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Waits for a fence, if the protocol has them; otherwise the local state is used.
-    pub(super) async fn fence_if_any(&self) -> Result<(), Status> {
-        if self.backend.contract().has_fences() { self.fence().await } else { Ok(()) }
+    /// Waits for a read barrier, if the protocol has them; otherwise the local state is used.
+    pub(super) async fn read_barrier_if_any(&self) -> Result<(), Status> {
+        if self.backend.contract().has_read_barriers() { self.read_barrier().await } else { Ok(()) }
     }
 
     /// Waits until this replica is known to lag by at most `bound`.
@@ -87,9 +87,9 @@ impl<B: Backend> Service<B> {
         if known_at > 0 && Duration::from_nanos(started - known_at.min(started)) <= bound {
             return Ok(());
         }
-        // A completed fence covers everything acknowledged before it was requested.
+        // A completed read barrier covers everything acknowledged before it was requested.
         let patience = bound + self.options.election_timeout;
-        match tokio::time::timeout(patience, self.backend.fence()).await {
+        match tokio::time::timeout(patience, self.backend.read_barrier()).await {
             Ok(Ok(())) => {
                 self.freshness.known_at.fetch_max(started, Relaxed);
                 Ok(())
@@ -107,7 +107,7 @@ impl<B: Backend> Service<B> {
     /// Waits until this replica has applied up to the client's session tokens.
     pub(super) async fn follow(&self, tokens: &[Token]) -> Result<(), Status> {
         let (contract, identity) = (self.backend.contract(), self.backend.identity());
-        let applied = self.backend.standing().applied;
+        let applied = self.backend.status().applied;
         let single = matches!(self.backend.place(), Place::Index(_));
         let mut places = Vec::new();
         for token in tokens {

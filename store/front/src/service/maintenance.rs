@@ -46,10 +46,10 @@ pub struct StatusExtension {
 impl<B: Backend> Service<B> {
     pub(super) fn status(&self, body: Bytes) -> Result<Payload, Status> {
         let _: pb::StatusRequest = decode(body)?;
-        let standing = self.backend.standing();
+        let status = self.backend.status();
         let store = self.backend.store().read();
         let mut errors = Vec::new();
-        if standing.coordinator.is_none() {
+        if status.coordinator.is_none() {
             errors.push("etcdserver: no leader".to_owned());
         }
         for alarm in store.alarms() {
@@ -60,25 +60,25 @@ impl<B: Backend> Service<B> {
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         // JSON leaves out a zero, and scripts look for the sizes of an empty store, too.
         let size = store.size().max(EMPTY_BYTES);
-        let status = pb::StatusResponse {
+        let response = pb::StatusResponse {
             header: Some(self.header(store.revision()).message()),
             version: self.options.version.to_owned(),
             db_size: bytes(store.size_held().max(size)),
-            leader: standing.leader.map_or(0, |leader| leader.0),
-            raft_index: standing.decided,
-            raft_term: standing.term,
-            raft_applied_index: standing.applied,
+            leader: status.leader.map_or(0, |leader| leader.0),
+            raft_index: status.decided,
+            raft_term: status.term,
+            raft_applied_index: status.applied,
             errors,
             db_size_in_use: bytes(size),
-            is_learner: standing.role == Role::Learner,
+            is_learner: status.role == Role::Learner,
             storage_version: format!("{minor}.0"),
             db_size_quota: bytes(store.quota()),
             downgrade_info: Some(pb::DowngradeInfo::default()),
         };
         let extension = StatusExtension { backup: self.backend.backup_status().unwrap_or_default() };
         Ok(match extension.backup.is_empty() {
-            true => Payload::encode(&status),
-            false => Payload::Parts(vec![status.encode_to_vec().into(), extension.encode_to_vec().into()]),
+            true => Payload::encode(&response),
+            false => Payload::Parts(vec![response.encode_to_vec().into(), extension.encode_to_vec().into()]),
         })
     }
 
@@ -98,7 +98,7 @@ impl<B: Backend> Service<B> {
         }
         let (revision, alarms) = match (action, kind) {
             (Action::Get, kind) => {
-                self.fence_if_any().await?;
+                self.read_barrier_if_any().await?;
                 let store = self.backend.store().read();
                 let chosen = store.alarms().iter().filter(|alarm| kind.is_none_or(|kind| kind == alarm.kind));
                 (store.revision(), chosen.copied().collect())
@@ -185,7 +185,7 @@ impl<B: Backend> Service<B> {
         });
     }
 
-    /// No release of etcd can take over a member's data folder, so every target is refused, and there is nothing to
+    /// No release of etcd can take over a member's data directory, so every target is refused, and there is nothing to
     /// cancel. `synod snapshot save` is the way back to etcd.
     pub(super) fn downgrade(&self, body: Bytes) -> Result<Payload, Status> {
         use pb::downgrade_request::DowngradeAction as Action;

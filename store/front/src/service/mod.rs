@@ -343,13 +343,13 @@ impl<B: Backend> Service<B> {
     }
 
     fn refuse_learner(&self) -> Result<(), Status> {
-        if self.backend.standing().role == Role::Learner { Err(status::learner()) } else { Ok(()) }
+        if self.backend.status().role == Role::Learner { Err(status::learner()) } else { Ok(()) }
     }
 
     /// A response header with this revision.
     fn header(&self, revision: i64) -> Header {
         let identity = self.backend.identity();
-        let term = self.backend.standing().term;
+        let term = self.backend.status().term;
         Header { cluster: identity.cluster, member: identity.member.0, revision, term }
     }
 
@@ -383,9 +383,9 @@ impl<B: Backend> Service<B> {
     }
 
     /// Waits until the store includes every write acknowledged before.
-    pub(crate) async fn fence(&self) -> Result<(), Status> {
-        self.backend.fence().await.map_err(|failure| {
-            self.metrics.fences_failed.fetch_add(1, Relaxed);
+    pub(crate) async fn read_barrier(&self) -> Result<(), Status> {
+        self.backend.read_barrier().await.map_err(|failure| {
+            self.metrics.read_barriers_failed.fetch_add(1, Relaxed);
             failure.into()
         })
     }
@@ -489,18 +489,18 @@ impl<B: Backend> Service<B> {
     /// The content of `/debug/vars`.
     #[must_use]
     pub fn variables(&self) -> serde_json::Value {
-        let standing = self.backend.standing();
+        let status = self.backend.status();
         // The page needs no login.
         let command = crate::values::without_secrets(std::env::args());
         serde_json::json!({
             "cmdline": command,
             "raft.status": {
                 "id": format!("{:x}", self.backend.identity().member.0),
-                "term": standing.term,
-                "lead": standing.leader.map(|leader| format!("{:x}", leader.0)),
-                "raftState": format!("{:?}", standing.role),
-                "commit": standing.decided,
-                "applied": standing.applied,
+                "term": status.term,
+                "lead": status.leader.map(|leader| format!("{:x}", leader.0)),
+                "raftState": format!("{:?}", status.role),
+                "commit": status.decided,
+                "applied": status.applied,
             },
             "file_descriptor_limit": process::open_files_max(),
         })

@@ -69,7 +69,7 @@ impl<B: Backend> Service<B> {
             }
             Check::SerializableRead => self.read_here().map_err(|status| status.message.into_owned()),
             Check::LinearizableRead => self.readable().await.map_err(|status| status.message.into_owned()),
-            Check::NonLearner => match self.backend.standing().role {
+            Check::NonLearner => match self.backend.status().role {
                 Role::Learner => Err("not supported for learner".to_owned()),
                 _ => Ok(()),
             },
@@ -119,7 +119,7 @@ impl<B: Backend> Service<B> {
         if self.backend.is_disk_stalled() {
             return Err(Status::new(Code::Unavailable, "synod: the disk of this member has stalled"));
         }
-        match self.backend.fence().await {
+        match self.backend.read_barrier().await {
             Ok(()) | Err(Failure::Unsupported(_)) => self.read_here(),
             Err(failure) => Err(failure.into()),
         }

@@ -160,14 +160,14 @@ pub(super) fn put_if(put: Put, revision: i64) -> Op {
 }
 
 /// A watch stream for internal use.
-pub(super) struct Listening<'a, B: Backend> {
+pub(super) struct InternalWatch<'a, B: Backend> {
     service: &'a Service<B>,
     pub(super) stream: StreamId,
     _opened: HubStream,
-    rope: WatchWaker,
+    waker: WatchWaker,
 }
 
-impl<B: Backend> Listening<'_, B> {
+impl<B: Backend> InternalWatch<'_, B> {
     /// The next output, except for confirmations of new watches.
     pub(super) async fn next(&self) -> WatchOutput {
         loop {
@@ -183,7 +183,7 @@ impl<B: Backend> Listening<'_, B> {
             match output {
                 Some(WatchOutput::Created { .. } | WatchOutput::Progress { .. }) => {}
                 Some(output) => return output,
-                None => self.rope.woken().await,
+                None => self.waker.woken().await,
             }
         }
     }
@@ -196,10 +196,10 @@ impl<B: Backend> Service<B> {
     }
 
     /// Opens a watch stream.
-    pub(super) fn listen(&self) -> Listening<'_, B> {
+    pub(super) fn listen(&self) -> InternalWatch<'_, B> {
         let opened = HubStream::open(self.backend.store());
-        let (stream, rope) = (opened.id, self.backend.wakers().register(opened.id));
-        Listening { service: self, stream, _opened: opened, rope }
+        let (stream, waker) = (opened.id, self.backend.wakers().register(opened.id));
+        InternalWatch { service: self, stream, _opened: opened, waker }
     }
 
     /// Enqueues a key for the lease. A lease has one key per queue: a repeated call finds the existing one.
@@ -262,7 +262,7 @@ impl<B: Backend> Service<B> {
         let waiting = async {
             while self.wait_for_one(who, ticket, lost).await? {}
             // The local store may lag behind: the key may be deleted already.
-            self.fence().await?;
+            self.read_barrier().await?;
             if ticket.is_there(self.backend.store().read().view()) { Ok(()) } else { Err(lost()) }
         };
         tokio::select! {

@@ -2,7 +2,7 @@
 //!
 //! Nearly all calls are writes and reads of keys, and a future, a channel, a timer and a wake-up for each would be a
 //! large part of their cost. So they wait as plain data in their connection: a write for its outcome, which arrives
-//! through the connection's completions, and a read for a fence that it shares with those that arrived with it. A call
+//! through the connection's completions, and a read for a read barrier that it shares with those that arrived with it. A call
 //! gets a future only if it has to wait for something else. Checks and responses are the handlers' own in both cases.
 
 use std::future::Future;
@@ -51,7 +51,7 @@ pub(crate) struct PendingWrite<'a> {
     _pending: Pending<'a>,
 }
 
-/// A read that waits for its fence, or for its turn.
+/// A read that waits for its read barrier, or for its turn.
 pub(crate) struct PendingRead<'a> {
     pub(crate) call: OpenCall,
     who: Requester,
@@ -64,8 +64,8 @@ pub(crate) enum Progress<'a> {
     Answered(Answer),
     /// It waits for [`Service::end_write`].
     Proposed(PendingWrite<'a>),
-    /// It waits for a fence, and then for [`Service::end_read`].
-    Unfenced(PendingRead<'a>),
+    /// It waits for a read barrier, and then for [`Service::end_read`].
+    AwaitsBarrier(PendingRead<'a>),
     /// It waits for [`Service::end_read`], which may take a while.
     Readable(PendingRead<'a>),
     Running(CallFuture<'a>),
@@ -130,7 +130,7 @@ impl<B: Backend> Service<B> {
             Ok(Some(Plan::Read(who, range, level))) => {
                 let read = PendingRead { call, who, range, admitted };
                 match level {
-                    Level::Linearizable => Progress::Unfenced(read),
+                    Level::Linearizable => Progress::AwaitsBarrier(read),
                     _ if read.range.range_end.is_empty() => self.end_read(read),
                     _ => Progress::Readable(read),
                 }
@@ -171,7 +171,7 @@ impl<B: Backend> Service<B> {
         Ok(match () {
             () if needs_room(&op) || self.cold_operands(&op).is_some() => None,
             () if !who.is_known() => Some(Plan::Write(op, None)),
-            // A refusal is final only after a fence.
+            // A refusal is final only after a read barrier.
             () => self.signed(&who, &op).ok().map(|signed| Plan::Write(signed, Some(Box::new((who, op))))),
         })
     }
@@ -192,14 +192,14 @@ impl<B: Backend> Service<B> {
             (Ok(reply), _) => call.end(self.write_answer_now(&reply)),
             (Err(OpError::AuthRevisionOld), Some(retry)) => call.run(async move {
                 let (who, op) = *retry;
-                self.fence_if_any().await?;
+                self.read_barrier_if_any().await?;
                 self.write(&who, op).await
             }),
             (Err(error), _) => call.end(Err(error.into())),
         }
     }
 
-    /// Answers a read, after its fence if it needs one.
+    /// Answers a read, after its read barrier if it needs one.
     pub(crate) fn end_read<'a>(&'a self, read: PendingRead<'a>) -> Progress<'a> {
         let PendingRead { call, who, mut range, admitted } = read;
         if let Some(answer) = self.read_narrow(&who, &range).transpose() {

@@ -82,7 +82,7 @@ impl<B: Backend> Service<B> {
             // A client that has closed its side still gets events.
             return std::future::pending().await;
         }
-        let rope = self.backend.wakers().register(stream);
+        let waker = self.backend.wakers().register(stream);
         // Whether the client may send further requests.
         let mut asking = true;
         loop {
@@ -94,7 +94,7 @@ impl<B: Backend> Service<B> {
             let asked = match (asking, more) {
                 (false, true) => continue,
                 (false, false) => {
-                    rope.woken().await;
+                    waker.woken().await;
                     continue;
                 }
                 // The client's requests are polled even while events keep coming.
@@ -106,7 +106,7 @@ impl<B: Backend> Service<B> {
                     tokio::select! {
                         biased;
                         asked = inbox.next() => asked,
-                        () = rope.woken() => continue,
+                        () = waker.woken() => continue,
                     }
                 }
             };

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{Ended, Told, TraceOptions, otlp};
+use super::{ExporterMessage, FinishedSpan, TraceOptions, otlp};
 
 /// Spans in a request.
 const BATCH_MAX: usize = 512;
@@ -21,12 +21,12 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Sends spans until all their senders are gone.
-pub(super) async fn run(options: TraceOptions, mut told: mpsc::Receiver<Told>) {
+pub(super) async fn run(options: TraceOptions, mut told: mpsc::Receiver<ExporterMessage>) {
     let mut collector = Collector { options, connection: None };
     let failed = Throttle::new();
     let mut is_open = true;
     while is_open {
-        let mut batch: Vec<Ended> = Vec::new();
+        let mut batch: Vec<FinishedSpan> = Vec::new();
         let mut flushed = None;
         let mut due = None;
         while batch.len() < BATCH_MAX {
@@ -35,11 +35,11 @@ pub(super) async fn run(options: TraceOptions, mut told: mpsc::Receiver<Told>) {
                 Some(due) => timeout_at(due, told.recv()).await,
             };
             match next {
-                Ok(Some(Told::Ended(ended))) => {
+                Ok(Some(ExporterMessage::Span(ended))) => {
                     due.get_or_insert_with(|| Instant::now() + WAIT_MAX);
                     batch.push(ended);
                 }
-                Ok(Some(Told::Flush(done))) => {
+                Ok(Some(ExporterMessage::Flush(done))) => {
                     flushed = Some(done);
                     break;
                 }
@@ -71,7 +71,7 @@ struct Collector {
 
 impl Collector {
     /// Sends a batch, over the last connection if it still stands.
-    async fn send(&mut self, batch: &[Ended]) -> Result<(), String> {
+    async fn send(&mut self, batch: &[FinishedSpan]) -> Result<(), String> {
         let message = otlp::request(&self.options, batch);
         let mut framed = BytesMut::with_capacity(5 + message.encoded_len());
         framed.put_u8(0);

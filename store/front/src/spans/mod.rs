@@ -74,15 +74,15 @@ pub(crate) struct Span {
 
 /// A recorded call that has ended.
 #[derive(Debug)]
-struct Ended {
+struct FinishedSpan {
     span: Span,
     took: Duration,
     code: Code,
 }
 
 /// What the exporter is told.
-enum Told {
-    Ended(Ended),
+enum ExporterMessage {
+    Span(FinishedSpan),
     /// Send what there is, and answer.
     Flush(oneshot::Sender<()>),
 }
@@ -93,7 +93,7 @@ pub struct Tracer {
     /// A trace is recorded if 63 bits of its id are below this.
     bound: u64,
     random: AtomicU64,
-    queue: mpsc::Sender<Told>,
+    queue: mpsc::Sender<ExporterMessage>,
     lost: Throttle,
 }
 
@@ -142,7 +142,7 @@ impl Tracer {
     /// Ends a span. It is lost if too many wait already.
     pub(crate) fn end(&self, span: Span, code: Code) {
         let took = span.clock.elapsed();
-        if self.queue.try_send(Told::Ended(Ended { span, took, code })).is_err()
+        if self.queue.try_send(ExporterMessage::Span(FinishedSpan { span, took, code })).is_err()
             && let Some(others) = self.lost.event()
         {
             tracing::warn!(others, "dropped a trace: the collector is too slow or unreachable");
@@ -153,7 +153,7 @@ impl Tracer {
     pub async fn flush(&self, within: Duration) {
         let flushing = async {
             let (done, is_done) = oneshot::channel();
-            if self.queue.send(Told::Flush(done)).await.is_ok() {
+            if self.queue.send(ExporterMessage::Flush(done)).await.is_ok() {
                 let _ = is_done.await;
             }
         };

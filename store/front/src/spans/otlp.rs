@@ -4,7 +4,7 @@ use std::time::UNIX_EPOCH;
 
 use prost::{Message, Oneof};
 
-use super::{Ended, TraceOptions};
+use super::{FinishedSpan, TraceOptions};
 use crate::status::Code;
 
 /// The path of the call that takes spans.
@@ -109,7 +109,7 @@ fn text(key: &str, value: &str) -> KeyValue {
 }
 
 /// The request that hands these spans over.
-pub(super) fn request(options: &TraceOptions, ended: &[Ended]) -> Request {
+pub(super) fn request(options: &TraceOptions, ended: &[FinishedSpan]) -> Request {
     let mut attributes = vec![text("service.name", &options.service)];
     if !options.instance.is_empty() {
         attributes.push(text("service.instance.id", &options.instance));
@@ -122,8 +122,8 @@ pub(super) fn request(options: &TraceOptions, ended: &[Ended]) -> Request {
 }
 
 /// With the attributes of today's semantic conventions, and of those before 1.38, which dashboards still use.
-fn span(ended: &Ended) -> Span {
-    let Ended { span, took, code } = ended;
+fn span(ended: &FinishedSpan) -> Span {
+    let FinishedSpan { span, took, code } = ended;
     let name = span.method.path().trim_start_matches('/');
     let begun = span.begun.duration_since(UNIX_EPOCH).unwrap_or_default();
     Span {

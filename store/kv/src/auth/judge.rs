@@ -11,10 +11,10 @@ use bytes::Bytes;
 use super::rights::{Rights, Touch};
 use super::{Auth, Caller};
 use crate::error::OpError;
+use crate::interval::NO_END;
 use crate::lease::Leases;
 use crate::op::{DeleteRange, Op, Put, RangeRequest, Txn, TxnOp};
 use crate::usage::UsageScope;
-use crate::view::NO_END;
 use crate::watch::WatchRequest;
 
 impl Auth {

@@ -8,7 +8,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::users::{Access, AuthState, Permission, ROOT, User};
-use crate::view::NO_END;
+use crate::interval::NO_END;
 
 /// How a request accesses keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

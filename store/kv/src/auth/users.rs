@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::view::NO_END;
+use crate::interval::NO_END;
 
 /// The user that must exist before authentication is enabled, and the role with all permissions.
 pub const ROOT: &str = "root";

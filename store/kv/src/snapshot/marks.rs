@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_core::NodeId;
 
 use super::stream::{Source, Writer};
-use crate::marks::{Convergent, Mark, Swept};
+use crate::marks::{Convergent, DeletedRange, Mark};
 
 impl Convergent {
     pub(super) fn write_to(&self, to: &mut Writer<'_>) -> io::Result<()> {
@@ -70,7 +70,7 @@ impl Convergent {
         for _ in 0..from.count("ranges' marks")? {
             let (key, range_end) = (bytes(from)?, bytes(from)?);
             let mark = mark(from)?;
-            convergent.ranges.push(Swept { key, range_end, mark });
+            convergent.ranges.push(DeletedRange { key, range_end, mark });
         }
         for _ in 0..from.count("members' marks")? {
             let node = from.number("member")?;

@@ -11,7 +11,7 @@ use super::{
     CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CONVERGENT, FORMAT_LINKED, FORMAT_WISHES, FrozenStore, MAGIC,
 };
 use crate::arena::Rev;
-use crate::holes::Copier;
+use crate::copier::Copier;
 use crate::kept::Kept;
 use crate::mutants::Mutant;
 use crate::op_wire::{WireAttributes, encode_alarm};

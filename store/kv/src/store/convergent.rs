@@ -30,13 +30,13 @@ use super::Store;
 use crate::arena::mix;
 use crate::error::OpError;
 use crate::interval::Interval;
-use crate::marks::{Convergent, Mark, Swept};
+use crate::interval::NO_END;
+use crate::marks::{Convergent, DeletedRange, Mark};
 use crate::op::{
     DeleteRange, DeleteReply, Op, OpReply, Put, PutReply, Reply, Txn, TxnOp, TxnOpReply, TxnReply,
 };
 use crate::op_wire::WireAttributes;
 use crate::txn::Writer;
-use crate::view::NO_END;
 
 /// The reasons for refusals, for people.
 mod sentences {
@@ -297,7 +297,7 @@ impl Convergent {
         };
         let key = Bytes::copy_from_slice(&delete.key);
         if !delete.range_end.is_empty() {
-            self.sweep(Swept { key, range_end: Bytes::copy_from_slice(&delete.range_end), mark });
+            self.sweep(DeletedRange { key, range_end: Bytes::copy_from_slice(&delete.range_end), mark });
         } else if self.wins(&key, mark) {
             self.note(key, mark);
         }

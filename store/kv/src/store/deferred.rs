@@ -6,13 +6,13 @@ use std::collections::{BTreeSet, VecDeque};
 use synod_core::Audience;
 
 use super::Store;
-use crate::deletion::DELETED_AT_ONCE_MAX;
 use crate::error::OpError;
 use crate::interval::{Interval, successor};
 use crate::lease::Lease;
 use crate::mutants::Mutant;
 use crate::mvcc::Change;
 use crate::op::OpReply;
+use crate::tombstones::DELETED_AT_ONCE_MAX;
 use crate::view::View;
 use crate::weight::Weight;
 

@@ -9,7 +9,8 @@ use synod_values::{Files, Reclaimed, Rewritten, Values};
 
 use super::Store;
 use crate::op::Op;
-use crate::operands::{Operands, Prefetched};
+use crate::operands::Operands;
+use crate::prefetched::Prefetched;
 use crate::view::View;
 
 /// Compactions must have removed this much, and twice what a snapshot writes, before they are a reason for one.

@@ -19,10 +19,10 @@ use synod_core::Index;
 
 use super::Store;
 use crate::arena::Rev;
+use crate::interval::NO_END;
 use crate::marks::Convergent;
 use crate::record::KeyValue;
 use crate::snapshot::State;
-use crate::view::NO_END;
 
 impl Store {
     /// Merges this state with another one of the same cluster. The result belongs to no replica's history yet.

@@ -58,11 +58,11 @@ use crate::op::{
     Source, Txn, TxnReply,
 };
 use crate::op_wire::WireAttributes;
-use crate::operands::Prefetched;
+use crate::prefetched::Prefetched;
 use crate::scrub::Scrub;
 use crate::txn::{self, Writer};
 use crate::view::View;
-use crate::watch::{Census, Hub};
+use crate::watch::{Hub, WatchCounts};
 
 /// The initial quota, until [`Op::SetQuota`] changes it: etcd's 2 GiB.
 pub const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
@@ -479,7 +479,7 @@ impl Store {
 
     /// The number of watchers, and the size of their queues.
     #[must_use]
-    pub fn watch_census(&self) -> Census {
+    pub fn watch_census(&self) -> WatchCounts {
         self.hub.census()
     }
 

@@ -6,8 +6,9 @@ use std::sync::{Arc, OnceLock};
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::arena::{Arena, Record};
+use crate::copier::Copier;
 use crate::error::OpError;
-use crate::holes::{Copier, Holes};
+use crate::holes::Holes;
 use crate::record::{KeyValue, put_varint, varint_len};
 
 /// Field 11 of a WatchResponse: an event.

@@ -40,10 +40,10 @@ use spans::{GroupId, Span, Spans};
 use stream::{Stream, WatcherId};
 pub use stream::{StreamId, TAKEN_BACK, WATCH_QUEUE_BYTES_MAX, WatchOutput, WatchRefusal};
 
-use crate::deletion::DELETED_AT_ONCE_MAX;
 use crate::error::OpError;
 use crate::mutants::Mutant;
 use crate::mvcc::Change;
+use crate::tombstones::DELETED_AT_ONCE_MAX;
 use crate::view::{COMPACTED_NEVER, REVISION_FIRST, View};
 
 /// The bytes of events that wait on all streams together; shared bytes count for each stream. Beyond it, only
@@ -392,9 +392,9 @@ impl Hub {
 
     /// The number of streams, watchers and lagging watchers, and the size of all queues.
     #[must_use]
-    pub fn census(&self) -> Census {
+    pub fn census(&self) -> WatchCounts {
         let parked: usize = self.streams.values().map(|stream| stream.parked.len()).sum();
-        Census {
+        WatchCounts {
             streams: self.streams.len(),
             watchers: self.watchers.len(),
             slow_watchers: self.lagging.len() + parked,
@@ -562,7 +562,7 @@ fn announce(ready: &mut Vec<StreamId>, id: StreamId, stream: &mut Stream) {
 
 /// The numbers of streams and watchers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Census {
+pub struct WatchCounts {
     /// Open streams.
     pub streams: usize,
     /// All watchers.

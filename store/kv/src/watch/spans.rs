@@ -14,7 +14,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-use crate::view::NO_END;
+use crate::interval::NO_END;
 
 /// The interval of a watcher.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -22,7 +22,7 @@ pub(super) fn read(
             None => Ok(None),
         };
     }
-    if let Some(why) = protocol.run(Obstacle(flags)) {
+    if let Some(why) = protocol.run(BackupObstacle(flags)) {
         return Err(ConfigError::new(format!(
             "--backup-url does not work with --protocol={}: {why}; use `synod snapshot save`",
             protocol.row.name
@@ -45,9 +45,9 @@ fn retention(values: &Values) -> Result<Duration, ConfigError> {
 }
 
 /// Why a protocol has no single, final history to upload.
-struct Obstacle<'a>(&'a Chosen);
+struct BackupObstacle<'a>(&'a Chosen);
 
-impl Job for Obstacle<'_> {
+impl Job for BackupObstacle<'_> {
     type Output = Option<&'static str>;
 
     fn run<P: Served>(self) -> Self::Output {

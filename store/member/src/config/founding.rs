@@ -1,6 +1,6 @@
 //! The `--initial-...` flags: the members of a new cluster, or of the running one that a member joins.
 //!
-//! They apply to a member without data. A data folder contains newer information about its cluster, so for a member
+//! They apply to a member without data. A data directory contains newer information about its cluster, so for a member
 //! with data the flags are only compared with it, and differences are logged, as are invalid values.
 
 use std::collections::BTreeMap;

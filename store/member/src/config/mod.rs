@@ -32,7 +32,7 @@ pub use help::usage;
 pub use logs::{LogFormat, LogOutput, LogOutputs, Logging, Rotation};
 pub use parse::{Invocation, parse};
 pub use ports::Ports;
-pub use serving::{Observing, Serving};
+pub use serving::{Observability, Serving};
 pub use settings::{Settings, SnapshotSpacing, Timing};
 pub use upkeep::{AutoCompaction, CorruptionChecks, Upkeep};
 pub use values::Values;

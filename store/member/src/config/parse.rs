@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use synod_front::values::ConfigError;
 
-use super::values::{From, Values, known};
+use super::values::{ValueSource, Values, known};
 use super::{file, flags};
 use crate::flag::{Flag, Kind};
 
@@ -56,7 +56,7 @@ pub fn parse(
                 .cloned()
                 .ok_or_else(|| ConfigError::new(format!("flag needs an argument: --{name}")))?,
         };
-        values.put(flag, value, From::CommandLine)?;
+        values.put(flag, value, ValueSource::CommandLine)?;
     }
     let environment: BTreeMap<String, String> = environment.collect();
     let beside_file = |name: &str| match values.is_set(name) {
@@ -129,11 +129,13 @@ fn read_environment(
         };
         let (target, source) = values.source(flag);
         let conflict = match source {
-            Some(From::CommandLine) => format!("is shadowed by the command-line flag --{target}"),
+            Some(ValueSource::CommandLine) => format!("is shadowed by the command-line flag --{target}"),
             // Only a twin can conflict with another variable.
-            Some(From::Environment) => format!("sets --{target} a second time"),
+            Some(ValueSource::Environment) => format!("sets --{target} a second time"),
             None => {
-                values.put(flag, value, From::Environment).map_err(|wrong| wrong.through(&variable))?;
+                values
+                    .put(flag, value, ValueSource::Environment)
+                    .map_err(|wrong| wrong.through(&variable))?;
                 continue;
             }
         };

@@ -27,7 +27,7 @@ pub struct Serving {
 
 /// What a member tells of its work.
 #[derive(Clone, Debug)]
-pub struct Observing {
+pub struct Observability {
     /// The level of detail of `/metrics`.
     pub metrics: Detail,
     /// Slower applies than this are logged.
@@ -64,12 +64,12 @@ impl Serving {
     }
 }
 
-impl Observing {
+impl Observability {
     /// Reads the flags.
     ///
     /// # Errors
     /// For the first invalid value.
-    pub(super) fn read(values: &Values) -> Result<Observing, ConfigError> {
+    pub(super) fn read(values: &Values) -> Result<Observability, ConfigError> {
         let metrics = match values.get("metrics") {
             "basic" => Detail::Basic,
             "extensive" => Detail::Extensive,
@@ -77,7 +77,7 @@ impl Observing {
         };
         let slow_apply = values.duration("warning-apply-duration")?;
         let slow_unary = values.duration("warning-unary-request-duration")?;
-        Ok(Observing { metrics, slow_apply, slow_unary, tracing: tracing(values)? })
+        Ok(Observability { metrics, slow_apply, slow_unary, tracing: tracing(values)? })
     }
 }
 

@@ -9,11 +9,11 @@ use synod_front::values::ConfigError;
 use super::founding::Founding;
 use super::logs::Logging;
 use super::ports::Ports;
-use super::serving::{Observing, Serving};
+use super::serving::{Observability, Serving};
 use super::tls::{self, Tls};
 use super::upkeep::Upkeep;
 use super::values::Values;
-use crate::folder::Membership;
+use crate::layout::has_member;
 use crate::protocol::{self, Chosen, ServedProtocol};
 
 /// The settings of one member.
@@ -21,11 +21,11 @@ use crate::protocol::{self, Chosen, ServedProtocol};
 pub struct Settings {
     /// The member's name.
     pub name: String,
-    /// The data folder.
+    /// The data directory.
     pub data_dir: PathBuf,
     /// The directory of the log; `None`: `member/wal` in the data directory.
     pub wal_dir: Option<PathBuf>,
-    /// The `--initial-...` flags; irrelevant if the data folder belongs to a member already.
+    /// The `--initial-...` flags; irrelevant if the data directory belongs to a member already.
     pub founding: Founding,
     /// Whether the member starts a cluster of its own with its data.
     pub force_new_cluster: bool,
@@ -54,7 +54,7 @@ pub struct Settings {
     /// What keeps its store small and sound.
     pub upkeep: Upkeep,
     /// Metrics, traces and remarks on slowness.
-    pub observing: Observing,
+    pub observing: Observability,
     /// The log of what happens.
     pub logging: Logging,
     /// Remarks about the flags, for the log.
@@ -75,7 +75,7 @@ pub struct Timing {
     pub is_election_timeout_set: bool,
 }
 
-/// When the state is saved, and the log begun anew.
+/// When the state is saved, and the log restarted.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotSpacing {
     /// The least number of commands between snapshots.
@@ -88,7 +88,7 @@ pub struct SnapshotSpacing {
 const ELECTION_MS_MAX: i64 = 50_000;
 
 impl Settings {
-    /// Validates the values. `suffix` is that of the default data folder, `NAME.suffix`.
+    /// Validates the values. `suffix` is that of the default data directory, `NAME.suffix`.
     ///
     /// # Errors
     /// One sentence for the first error.
@@ -102,7 +102,7 @@ impl Settings {
         let ports = Ports::read(values)?;
         let remarks = tls::remarks(values, &ports.clients, &ports.peers);
         let data_dir = values.path("data-dir").unwrap_or_else(|| format!("{name}.{suffix}").into());
-        let founding = match Membership::is_known(&data_dir) {
+        let founding = match has_member(&data_dir) {
             true => Founding::read_beside_data(values, &name),
             false => Founding::read(values, &name)?,
         };
@@ -113,7 +113,7 @@ impl Settings {
             snapshots: SnapshotSpacing::read(values)?,
             upkeep: Upkeep::read(values)?,
             serving: Serving::read(values, timing.election_timeout)?,
-            observing: Observing::read(values)?,
+            observing: Observability::read(values)?,
             logging: Logging::read(values)?,
             force_new_cluster: values.boolean("force-new-cluster")?,
             auto_replace: values.boolean("auto-replace")?,

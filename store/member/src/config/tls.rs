@@ -8,7 +8,7 @@ use synod_net::{Certificate, PeerTls, PortTls};
 use synod_tls::choices::Choices;
 use synod_tls::client::ClientFiles;
 use synod_tls::server::ServerFiles;
-use synod_tls::{Allowed, Rules};
+use synod_tls::{AllowedNames, Rules};
 
 use super::ports::Ports;
 use super::values::Values;
@@ -62,8 +62,8 @@ struct Names {
     /// The flags that list allowed names.
     allowed: &'static [&'static str],
     automatic: &'static str,
-    /// Below the data folder, as in etcd.
-    folder: &'static str,
+    /// Below the data directory, as in etcd.
+    directory: &'static str,
 }
 
 const CLIENTS: Names = Names {
@@ -74,7 +74,7 @@ const CLIENTS: Names = Names {
     revoked: "client-crl-file",
     allowed: &["client-cert-allowed-cn", "client-cert-allowed-hostname"],
     automatic: "auto-tls",
-    folder: "fixtures/client",
+    directory: "fixtures/client",
 };
 
 const PEERS: Names = Names {
@@ -85,7 +85,7 @@ const PEERS: Names = Names {
     revoked: "peer-crl-file",
     allowed: &["peer-cert-allowed-cn", "peer-cert-allowed-hostname"],
     automatic: "peer-auto-tls",
-    folder: "fixtures/peer",
+    directory: "fixtures/peer",
 };
 
 impl Names {
@@ -133,7 +133,7 @@ fn has_generated_peers(values: &Values) -> bool {
 fn port(
     values: &Values,
     flags: &Names,
-    allowed: Allowed,
+    allowed: AllowedNames,
     data_dir: &Path,
     addresses: &[Address],
 ) -> Result<Option<PortTls>, ConfigError> {
@@ -153,7 +153,7 @@ fn port(
             hosts.extend(["localhost".to_owned(), "127.0.0.1".to_owned()]);
             hosts.sort();
             hosts.dedup();
-            let directory = data_dir.join(flags.folder);
+            let directory = data_dir.join(flags.directory);
             (Certificate::Generated { directory, hosts, years: years as u32 }, Default::default())
         }
         None => return Ok(None),
@@ -176,7 +176,7 @@ fn clients(values: &Values, data_dir: &Path, ports: &Ports) -> Result<Option<Por
     let demand = demand.or(values.path(CLIENTS.authorities).map(|_| CLIENTS.authorities));
     CLIENTS.check_enforced(values, demand, &[&ports.clients[..], &ports.http, &ports.metrics].concat())?;
     let hosts = values.words("client-cert-allowed-hostname");
-    let allowed = Allowed { hosts, common_names: values.words("client-cert-allowed-cn") };
+    let allowed = AllowedNames { hosts, common_names: values.words("client-cert-allowed-cn") };
     let mut port = port(values, &CLIENTS, allowed, data_dir, addresses)?;
     if let Some(port) = &mut port {
         port.files.rules.speaks = &["h2", "http/1.1"];
@@ -187,7 +187,7 @@ fn clients(values: &Values, data_dir: &Path, ports: &Ports) -> Result<Option<Por
 
 /// Reads the flags for members.
 fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<PeerTls, ConfigError> {
-    let allowed = Allowed {
+    let allowed = AllowedNames {
         common_names: values.words("peer-cert-allowed-cn"),
         hosts: values.words("peer-cert-allowed-hostname"),
     };

@@ -12,7 +12,7 @@ use crate::flag::{Flag, Kind, Support};
 /// The values that were set, by flag.
 #[derive(Clone, Debug, Default)]
 pub struct Values {
-    set: BTreeMap<&'static str, (String, From)>,
+    set: BTreeMap<&'static str, (String, ValueSource)>,
     /// The exact entries of the lists in a configuration file.
     lists: BTreeMap<&'static str, Vec<String>>,
     warnings: Vec<String>,
@@ -20,7 +20,7 @@ pub struct Values {
 
 /// The source of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum From {
+pub(super) enum ValueSource {
     CommandLine,
     Environment,
 }
@@ -102,17 +102,22 @@ impl Values {
     /// If the flag does not exist, or does not support this value.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
         let flag = known(name)?;
-        self.put(flag, value.to_owned(), From::CommandLine)
+        self.put(flag, value.to_owned(), ValueSource::CommandLine)
     }
 
     /// The name that a flag is stored under, and where its value came from, if it was set.
-    pub(super) fn source(&self, flag: &Flag) -> (&'static str, Option<From>) {
+    pub(super) fn source(&self, flag: &Flag) -> (&'static str, Option<ValueSource>) {
         let name = if let Support::Twin(of) = flag.support { of } else { flag.name };
         (name, self.set.get(name).map(|(_, from)| *from))
     }
 
     /// Sets a flag, as far as Synod supports the value.
-    pub(super) fn put(&mut self, flag: &'static Flag, value: String, from: From) -> Result<(), ConfigError> {
+    pub(super) fn put(
+        &mut self,
+        flag: &'static Flag,
+        value: String,
+        from: ValueSource,
+    ) -> Result<(), ConfigError> {
         if flag.kind == Kind::Switch {
             values::boolean(flag.name, &value)?;
         }

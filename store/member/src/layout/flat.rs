@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 
 use synod_wal::RealDisk;
 
-use super::{MEMBER, Paths, UPGRADING, create_dir, names, rename};
-use crate::error::MemberError;
-use crate::folder::{FolderError, Membership};
+use super::files::{create_dir, names, rename};
+use super::paths::{MEMBER, Paths, UPGRADING};
+use crate::error::{DataDirError, MemberError};
+use crate::identity_file::Membership;
 
 /// The files of the state, by prefix.
 const STATE: [&str; 2] = ["snapshot-", "incoming-"];
@@ -37,10 +38,10 @@ pub(super) fn upgrade(data_dir: &Path) -> Result<(), MemberError> {
 }
 
 /// Shuts out older releases, creates the staging directory, and returns the renames that remain, in order.
-fn prepare(data_dir: &Path) -> Result<Vec<(PathBuf, PathBuf)>, FolderError> {
+fn prepare(data_dir: &Path) -> Result<Vec<(PathBuf, PathBuf)>, DataDirError> {
     let (old, staged) = (paths(data_dir), Paths::within(data_dir.join(UPGRADING)));
     if staged.identity.exists() {
-        return Err(FolderError::Mismatch(format!(
+        return Err(DataDirError::Mismatch(format!(
             "{} and {} each hold a member: an older release was started during an upgrade; keep the second one, and move \
              everything else out of the data directory",
             old.identity.display(),

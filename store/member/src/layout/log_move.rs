@@ -7,11 +7,11 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 
-use super::{create_dir, failed, is_same, names, rename, sync_parent};
-use crate::folder::FolderError;
+use super::files::{create_dir, failed, is_same, names, rename, sync_parent};
+use crate::error::DataDirError;
 
 /// The complete segments in a directory.
-pub(crate) fn segments(dir: &Path) -> Result<Vec<String>, FolderError> {
+pub(crate) fn segments(dir: &Path) -> Result<Vec<String>, DataDirError> {
     let mut names = names(dir, &["log-"])?;
     names.retain(|name| !name.ends_with(".tmp"));
     Ok(names)
@@ -21,7 +21,7 @@ pub(crate) fn segments(dir: &Path) -> Result<Vec<String>, FolderError> {
 ///
 /// # Errors
 /// If `to` holds another log, or the disk fails.
-pub(crate) fn run(from: &Path, to: &Path) -> Result<(), FolderError> {
+pub(crate) fn run(from: &Path, to: &Path) -> Result<(), DataDirError> {
     let moving = segments(from)?;
     if moving.is_empty() || is_same(from, to) {
         return Ok(());
@@ -34,7 +34,7 @@ pub(crate) fn run(from: &Path, to: &Path) -> Result<(), FolderError> {
             are_equal(&from.join(name), &to.join(name)).map_err(failed("comparing", &to.join(name)))?;
     }
     if !is_one_log {
-        return Err(FolderError::Mismatch(format!(
+        return Err(DataDirError::Mismatch(format!(
             "{} and --wal-dir={} hold different logs: after a restore, empty --wal-dir",
             from.display(),
             to.display()
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     /// Moves a log between directories with these segments, each a number and its content.
-    fn moved(from: &[(u8, &str)], to: &[(u8, &str)]) -> Result<Vec<String>, FolderError> {
+    fn moved(from: &[(u8, &str)], to: &[(u8, &str)]) -> Result<Vec<String>, DataDirError> {
         let dirs = [from, to].map(|files| {
             let dir = tempfile::tempdir().expect("a directory");
             for (number, content) in files {

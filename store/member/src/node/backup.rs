@@ -78,11 +78,11 @@ impl Source for MemberSource {
 
     async fn confirm(&self) -> Result<String, Error> {
         let failed = |failure: Failure| Error::Other(format!("the cluster is unavailable: {failure:?}"));
-        self.node.fence().await.map_err(failed)?;
+        self.node.read_barrier().await.map_err(failed)?;
         if self.needs_new_id.get() || self.stored_id().is_none() {
             let name = format!("{ID_PREFIX}{}", synod_backup::random_id());
             let attributes = MemberAttributes { name, ..MemberAttributes::default() };
-            let node = ID_KEYS | self.node.standing().applied;
+            let node = ID_KEYS | self.node.status().applied;
             self.node.propose(Op::MemberPublish { node, attributes }).await.map_err(failed)?;
             self.needs_new_id.set(false);
         }

@@ -18,10 +18,11 @@ use synod_kv::op::{Alarm, AlarmAction, AlarmKind, Op};
 use synod_net::PeerSecurity;
 use tokio::time::sleep;
 
-use super::peer_port::HASH_PAGE;
-use super::{Handle, joining};
+use super::{Handle, cluster_page};
 use crate::config::CorruptionChecks;
 
+/// The page with a hash of this member's history, for the other members.
+pub(super) const HASH_PAGE: &str = "/members/hashkv";
 /// How long a member may take to hash its history.
 const HASH_MAX: Duration = Duration::from_secs(60);
 
@@ -92,7 +93,7 @@ async fn compare(node: &Handle, security: &PeerSecurity, revision: i64) -> Vec<N
         for url in &member.peer_urls {
             let Ok(address) = Address::parse("peer-urls", url) else { continue };
             let path = format!("{HASH_PAGE}?revision={}", mine.revision);
-            let answer = joining::fetch(&address, &path, security, HASH_MAX).await;
+            let answer = cluster_page::fetch(&address, &path, security, HASH_MAX).await;
             let whose = whose(node.identity().cluster, member.id);
             if let Some(hash) = answer.ok().and_then(|answer| parse(&answer, &whose)) {
                 if (hash.compacted, hash.revision) == (mine.compacted, mine.revision) {
@@ -155,7 +156,7 @@ pub(crate) async fn watch(node: Handle, checks: CorruptionChecks, security: Arc<
 }
 
 async fn raise(node: &Handle, security: &PeerSecurity, revision: i64) {
-    if node.standing().coordinator != Some(node.identity().member) {
+    if node.status().coordinator != Some(node.identity().member) {
         return;
     }
     for member in compare(node, security, revision).await {

@@ -48,7 +48,7 @@ impl Decoding {
     pub(crate) fn feed(&self, piece: &Piece, files: Option<&Arc<Files>>) -> Option<Job> {
         if piece.offset == 0 {
             let (sender, pieces) = sync_channel(PIECES_MAX);
-            let source = Arc::new(Arriving(Mutex::new((pieces, Bytes::new()))));
+            let source = Arc::new(PieceReader(Mutex::new((pieces, Bytes::new()))));
             self.start(
                 SnapshotRef { at: piece.at, bytes: piece.total, source },
                 files.cloned(),
@@ -81,9 +81,9 @@ impl Decoding {
 }
 
 /// The pieces of a snapshot, and the unread rest of the last one. A decoder reads from front to back.
-struct Arriving(Mutex<(Receiver<Bytes>, Bytes)>);
+struct PieceReader(Mutex<(Receiver<Bytes>, Bytes)>);
 
-impl SnapshotSource for Arriving {
+impl SnapshotSource for PieceReader {
     fn read_at(&self, _: u64, mut buffer: &mut [u8]) -> io::Result<()> {
         let (pieces, rest) = &mut *self.0.lock();
         while !buffer.is_empty() {

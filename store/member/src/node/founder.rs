@@ -10,9 +10,9 @@ use synod_core::NodeId;
 use synod_net::PeerSecurity;
 use tokio::time::{Instant, sleep};
 
-use super::joining;
+use super::cluster_page;
 use crate::config::Settings;
-use crate::folder::Membership;
+use crate::identity_file::Membership;
 
 /// The pause between two attempts to reach the founder.
 const RETRY: Duration = Duration::from_millis(250);
@@ -22,9 +22,10 @@ const REPORT: Duration = Duration::from_secs(10);
 /// Whether this member without data must join a cluster, because its flags do not describe that cluster's creation.
 pub(super) async fn must_join(settings: &Settings, security: &PeerSecurity) -> bool {
     let Some(founder) = &settings.founding.founder else { return false };
-    let told = Membership::told(settings);
-    let differs =
-        |(cluster, members): (u64, Vec<NodeId>)| cluster != told.cluster || !members.contains(&told.member);
+    let configured = Membership::from_flags(settings);
+    let differs = |(cluster, members): (u64, Vec<NodeId>)| {
+        cluster != configured.cluster || !members.contains(&configured.member)
+    };
     let is_founder = *founder == settings.name;
     // The founder cannot wait for the others, who wait for it. It asks them once, in case it has lost its data.
     let listed = settings.founding.cluster.members.iter();
@@ -32,7 +33,7 @@ pub(super) async fn must_join(settings: &Settings, security: &PeerSecurity) -> b
         listed.filter(|(name, _)| (*name == founder) != is_founder).flat_map(|(_, urls)| urls).collect();
     let mut report_at = Instant::now() + RETRY;
     loop {
-        let asking = asked.iter().map(|address| joining::members_at(address, security));
+        let asking = asked.iter().map(|address| cluster_page::members_at(address, security));
         let answers: Vec<_> = futures_util::future::join_all(asking).await.into_iter().flatten().collect();
         if is_founder || !answers.is_empty() {
             return answers.into_iter().any(differs);

@@ -1,13 +1,14 @@
 //! The store on the engine: the handle for the services, and what surrounds it.
 //!
 //! [`Handle`] passes the services' requests to the engine. `service` is the store's part of the event loop, `machine` the
-//! store as its state machine, and `shared` what both sides use; `chores` and `space` have the background tasks.
+//! store as its state machine, and `shared` what both sides use; `housekeeping` and `space` have the background tasks.
 
 pub(crate) mod backup;
-pub(crate) mod chores;
+pub(crate) mod cluster_page;
 pub(crate) mod corruption;
 pub(crate) mod decoding;
 mod founder;
+pub(crate) mod housekeeping;
 pub(crate) mod image;
 pub(crate) mod joining;
 pub(crate) mod machine;
@@ -28,7 +29,9 @@ use synod::engine::{self, Engine, Failure, MemberChange, MemberReply, MemberRequ
 use synod_api::Method;
 use synod_core::Machine as _;
 use synod_core::{NodeId, Order};
-use synod_front::backend::{Backend, Identity, Image, LeaseTime, MemberInfo, SharedStore, Standing, Waiter};
+use synod_front::backend::{
+    Backend, Identity, Image, LeaseTime, MemberInfo, MemberStatus, SharedStore, Waiter,
+};
 use synod_front::background::{AT_A_TIME, run_if_large};
 use synod_front::call::admission::{Admission, PROPOSALS_MAX};
 use synod_front::call::session::Place;
@@ -42,7 +45,7 @@ use synod_kv::op::Op;
 use synod_proxy::witness;
 use tokio::sync::{oneshot, watch};
 
-use self::shared::Shared;
+use self::shared::{ScrubFindings, Shared};
 
 /// The services' handle of the node; cheap to clone.
 #[derive(Clone)]
@@ -66,7 +69,7 @@ impl Handle {
             founders,
             stopping: watch::Sender::new(false),
             scrubbed: watch::Sender::new(0),
-            findings: scrub::Findings::default(),
+            findings: ScrubFindings::default(),
             wakers: Arc::default(),
             signer: OnceLock::new(),
             backup: OnceLock::new(),
@@ -114,7 +117,7 @@ impl Backend for Handle {
     fn place(&self) -> Place {
         match self.0.store.read().vector() {
             Some(vector) => Place::Vector(vector.clone()),
-            None => Place::Index(self.engine().standing().applied),
+            None => Place::Index(self.engine().status().applied),
         }
     }
 
@@ -122,15 +125,15 @@ impl Backend for Handle {
         self.engine().reach(places).await
     }
 
-    fn standing(&self) -> Standing {
-        let engine::Standing { role, leader, coordinator, term, decided, applied, .. } =
-            self.engine().standing();
+    fn status(&self) -> MemberStatus {
+        let engine::NodeStatus { role, leader, coordinator, term, decided, applied, .. } =
+            self.engine().status();
         let disk_bytes = self.engine().disk_numbers().directory_bytes.load(Relaxed);
-        Standing { role, leader, coordinator, term, decided, applied, disk_bytes }
+        MemberStatus { role, leader, coordinator, term, decided, applied, disk_bytes }
     }
 
     fn lacks_leader(&self) -> bool {
-        self.engine().standing().lacks_leader
+        self.engine().status().lacks_leader
     }
 
     async fn isolated(&self) {
@@ -161,7 +164,7 @@ impl Backend for Handle {
         self.0.admission.is_overloaded()
     }
 
-    async fn fence(&self) -> Result<(), Failure> {
+    async fn read_barrier(&self) -> Result<(), Failure> {
         self.engine().barrier().await
     }
 
@@ -217,7 +220,7 @@ impl Backend for Handle {
     }
 
     fn is_disk_stalled(&self) -> bool {
-        self.engine().standing().is_disk_stalled
+        self.engine().status().is_disk_stalled
     }
 
     async fn move_leader(&self, to: NodeId) -> Result<(), Failure> {
@@ -245,7 +248,7 @@ impl Backend for Handle {
         self.engine().between_batches(move || {
             let store = shared.store.read().freeze();
             match shared.order {
-                Order::Total => image::stream_for_etcd(store, shared.engine.standing().term, answer),
+                Order::Total => image::stream_for_etcd(store, shared.engine.status().term, answer),
                 // etcd's files have no place for the data that resolves concurrent writes.
                 Order::Causal => image::stream(store, answer),
             }

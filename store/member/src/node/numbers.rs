@@ -14,14 +14,14 @@ type Read = fn(&PeerNumbers) -> u64;
 /// Writes all of these metrics.
 pub(super) fn write(shared: &Shared, page: &mut Page) {
     let engine = &shared.engine;
-    let (standing, counters, disk) = (engine.standing(), engine.counters(), engine.disk_numbers());
+    let (status, counters, disk) = (engine.status(), engine.counters(), engine.disk_numbers());
     let flag = u8::from;
-    let leads = standing.leader == Some(shared.identity.member);
+    let leads = status.leader == Some(shared.identity.member);
     let learner = engine.members().learners.contains(&shared.identity.member);
     let values = shared.store.read().files().map(|files| files.numbers()).unwrap_or_default();
     unlabelled! { page;
         /// Whether or not a leader exists. 1 is existence, 0 is not.
-        gauge "etcd_server_has_leader" = flag(!standing.lacks_leader);
+        gauge "etcd_server_has_leader" = flag(!status.lacks_leader);
         /// Whether or not this member is a leader. 1 if is, 0 otherwise.
         gauge "etcd_server_is_leader" = flag(leads);
         /// Whether or not this member is a learner. 1 if is, 0 otherwise.
@@ -29,15 +29,15 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         /// The number of leader changes seen.
         counter "etcd_server_leader_changes_seen_total" = counters.leader_changes.load(Relaxed);
         /// The total number of consensus proposals committed.
-        gauge "etcd_server_proposals_committed_total" = standing.decided;
+        gauge "etcd_server_proposals_committed_total" = status.decided;
         /// The total number of consensus proposals applied.
-        gauge "etcd_server_proposals_applied_total" = standing.applied;
+        gauge "etcd_server_proposals_applied_total" = status.applied;
         /// Proposals accepted and not answered yet.
         gauge "synod_proposals_in_flight" = shared.admission.pending();
         /// Whether the disk has completed no write for two election timeouts. 1 if so, 0 otherwise.
-        gauge "synod_disk_stalled" = flag(standing.is_disk_stalled);
+        gauge "synod_disk_stalled" = flag(status.is_disk_stalled);
         /// Whether this member reaches neither a leader nor a quorum. 1 if so, 0 otherwise.
-        gauge "synod_isolated" = flag(standing.is_isolated);
+        gauge "synod_isolated" = flag(status.is_isolated);
         /// How often this member has suspected its leader.
         counter "synod_leader_suspicions_total" = counters.leader_suspicions.load(Relaxed);
         /// How often a peer that was suspected for its silence was alive.

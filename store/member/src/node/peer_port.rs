@@ -5,17 +5,19 @@ use std::sync::{Arc, Once};
 use synod_front::backend::{Backend, MemberInfo};
 use synod_front::service::ETCD_VERSION;
 use synod_kv::op::MemberAttributes;
-use synod_net::{Answering, MEMBERSHIP_PATH};
+use synod_net::{MEMBERSHIP_PATH, PageFuture};
 use synod_node::Vacancy;
 
-use super::Handle;
-use crate::replace::desk::Desk;
-
-/// The page with a hash of this member's history, for the other members.
-pub(super) const HASH_PAGE: &str = "/members/hashkv";
+use super::{Handle, corruption};
+use crate::replace::join_handler::JoinHandler;
 
 impl Handle {
-    pub(crate) fn page(&self, desk: &Arc<Desk>, path: &str, query: &str) -> Option<Answering> {
+    pub(crate) fn page(
+        &self,
+        join_handler: &Arc<JoinHandler>,
+        path: &str,
+        query: &str,
+    ) -> Option<PageFuture> {
         if path.starts_with("/raft") {
             // etcd retries many times a second.
             static WARNED: Once = Once::new();
@@ -29,11 +31,13 @@ impl Handle {
         let body = match path {
             "/version" => self.version_json(),
             "/members" => self.members_json(),
-            "/synod/cluster" => self.cluster_json(desk),
-            MEMBERSHIP_PATH => return Some(Box::pin(desk.clone().answer(self.clone(), query.to_owned()))),
-            HASH_PAGE => {
+            "/synod/cluster" => self.cluster_json(join_handler),
+            MEMBERSHIP_PATH => {
+                return Some(Box::pin(join_handler.clone().answer(self.clone(), query.to_owned())));
+            }
+            corruption::HASH_PAGE => {
                 let revision = query.split_once("revision=").and_then(|(_, number)| number.parse().ok());
-                return Some(Box::pin(super::corruption::page(self.clone(), revision.unwrap_or(0))));
+                return Some(Box::pin(corruption::page(self.clone(), revision.unwrap_or(0))));
             }
             _ => return None,
         };
@@ -45,7 +49,7 @@ impl Handle {
         format!("{{\"etcdserver\":\"{ETCD_VERSION}\",\"etcdcluster\":\"{minor}.0\"}}")
     }
 
-    fn cluster_json(&self, desk: &Desk) -> String {
+    fn cluster_json(&self, join_handler: &JoinHandler) -> String {
         let mut members = self.members();
         let store = self.0.store.read();
         members.extend(self.engine().joining().iter().map(|id| self.0.describe(&store, *id, false)));
@@ -58,7 +62,7 @@ impl Handle {
                 "name": member.name,
                 "peerURLs": member.peer_urls,
                 "started": started,
-                "claimed": is_successor || desk.has_met(self, member.id),
+                "claimed": is_successor || join_handler.has_met(self, member.id),
             })
         };
         let founders: Vec<_> = self.0.founders.iter().map(described).collect();
@@ -68,8 +72,8 @@ impl Handle {
             "protocol": self.0.contract.protocol,
             "founders": founders,
             "members": members,
-            "leads": self.engine().standing().coordinator == Some(self.0.identity.member),
-            "replaying": desk.is_replaying(self),
+            "leads": self.engine().status().coordinator == Some(self.0.identity.member),
+            "replaying": join_handler.is_replaying(self),
         });
         page.to_string() + "\n"
     }

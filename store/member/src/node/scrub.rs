@@ -5,7 +5,7 @@
 //!
 //! [`value_repair`]: super::value_repair
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -23,31 +23,21 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// What the first pass reads without a pause, so that a small store is checked by the time that it serves clients.
 const HEAD_START_BYTES: u64 = 128 << 20;
 /// Shorter waits are added up, and longer ones split.
-const NAP: Duration = Duration::from_millis(100);
-
-/// What the scrub has done and found.
-#[derive(Debug, Default)]
-pub(crate) struct Findings {
-    passes: AtomicU64,
-    bytes: AtomicU64,
-    pub(super) damage: AtomicU64,
-    is_log_damaged: AtomicBool,
-    pub(super) values_lost: AtomicU64,
-}
+const SLEEP_STEP: Duration = Duration::from_millis(100);
 
 /// Limits the rate of reading.
-struct Pace {
-    bytes_per_nap: u64,
+struct RateLimiter {
+    bytes_per_step: u64,
     credit: u64,
     /// Gone once the member has stopped.
     is_wanted: Weak<()>,
 }
 
-impl Pace {
+impl RateLimiter {
     fn wait_for(&mut self, bytes: u64) -> bool {
         while self.credit < bytes && self.is_wanted.strong_count() > 0 {
-            std::thread::sleep(NAP);
-            self.credit = self.credit.saturating_add(self.bytes_per_nap);
+            std::thread::sleep(SLEEP_STEP);
+            self.credit = self.credit.saturating_add(self.bytes_per_step);
         }
         self.credit = self.credit.saturating_sub(bytes);
         self.is_wanted.strong_count() > 0
@@ -57,16 +47,19 @@ impl Pace {
 /// Scrubs at this rate until the member stops.
 pub(crate) async fn run(node: Handle, log: Scrubber, bytes_per_second: u64) {
     let wanted = Arc::new(());
-    let bytes_per_nap = bytes_per_second.div_ceil(1000 / NAP.as_millis() as u64);
+    let bytes_per_step = bytes_per_second.div_ceil(1000 / SLEEP_STEP.as_millis() as u64);
     let mut credit = HEAD_START_BYTES;
     // By then the event loop shows whether the start has found damage.
-    tokio::time::sleep(NAP).await;
-    if node.engine().standing().is_repairing {
+    tokio::time::sleep(SLEEP_STEP).await;
+    if node.engine().status().is_repairing {
         node.opened().await;
     }
-    while bytes_per_nap > 0 && !*node.stopping().borrow() {
-        let pace =
-            Pace { bytes_per_nap, credit: std::mem::take(&mut credit), is_wanted: Arc::downgrade(&wanted) };
+    while bytes_per_step > 0 && !*node.stopping().borrow() {
+        let pace = RateLimiter {
+            bytes_per_step,
+            credit: std::mem::take(&mut credit),
+            is_wanted: Arc::downgrade(&wanted),
+        };
         let (theirs, log) = (node.clone(), log.clone());
         // The panic hook reports a failure.
         let _ = run_long(move || pass(&theirs, &log, pace)).await;
@@ -74,7 +67,7 @@ pub(crate) async fn run(node: Handle, log: Scrubber, bytes_per_second: u64) {
     }
 }
 
-fn pass(node: &Handle, log: &Scrubber, mut pace: Pace) {
+fn pass(node: &Handle, log: &Scrubber, mut pace: RateLimiter) {
     let findings = &node.0.findings;
     let mut pace = |bytes: usize| {
         findings.bytes.fetch_add(bytes as u64, Relaxed);
@@ -110,7 +103,7 @@ fn pass(node: &Handle, log: &Scrubber, mut pace: Pace) {
 
 pub(super) fn write_metrics(shared: &Shared, page: &mut Page) {
     let findings = &shared.findings;
-    let is_damaged = shared.engine.standing().is_repairing
+    let is_damaged = shared.engine.status().is_repairing
         || findings.is_log_damaged.load(Relaxed)
         || shared.store.read().values().has_damage();
     unlabelled! { page;

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use super::decoding::Decoding;
 use super::machine::SharedMachine;
 use super::shared::Shared;
-use crate::folder::Membership;
+use crate::identity_file::Membership;
 use crate::pacing;
 
 /// The store's part of the event loop.

@@ -1,5 +1,6 @@
 //! What the node's task and the services share.
 
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use synod::engine::Engine;
@@ -25,7 +26,7 @@ pub(crate) struct Shared {
     pub(crate) stopping: watch::Sender<bool>,
     /// The last compaction whose memory has been freed.
     pub(crate) scrubbed: watch::Sender<i64>,
-    pub(crate) findings: super::scrub::Findings,
+    pub(crate) findings: ScrubFindings,
     pub(crate) wakers: Arc<WatchWakers>,
     /// Set once, for a protocol with keys.
     pub(crate) signer: OnceLock<Arc<WitnessSigner>>,
@@ -50,4 +51,14 @@ impl Shared {
             is_learner,
         }
     }
+}
+
+/// What the scrub has done and found.
+#[derive(Debug, Default)]
+pub(crate) struct ScrubFindings {
+    pub(super) passes: AtomicU64,
+    pub(super) bytes: AtomicU64,
+    pub(super) damage: AtomicU64,
+    pub(super) is_log_damaged: AtomicBool,
+    pub(super) values_lost: AtomicU64,
 }

@@ -57,7 +57,7 @@ pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decodin
             // The store may want a snapshot now.
             node.nudge();
         }
-        let (files, decoding, applied) = (files.clone(), decoding.clone(), Index(node.standing().applied));
+        let (files, decoding, applied) = (files.clone(), decoding.clone(), Index(node.status().applied));
         let sweeping = run_long(move || {
             decoding.forget_before(applied);
             if reclaimed.map(drop).is_some() {

@@ -44,9 +44,8 @@ impl Served for PrimaryBackup {
     }
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
-        let flags = &from.settings.protocol_flags;
-        let mut options =
-            Options::timed(from.settings.timing.heartbeat, from.settings.timing.election_timeout);
+        let flags = from.flags;
+        let mut options = Options::timed(from.heartbeat, from.election_timeout);
         options.replication = flags.word("replication", REPLICATION)?;
         options.after_loss = flags.word("after-loss", AFTER_LOSS)?;
         if let Some(timeout) = backup_timeout(flags)? {

@@ -10,7 +10,7 @@ use super::{Chosen, OptionSources, Served};
 
 impl Served for Causal {
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
-        let mut options = Options::timed(from.settings.timing.heartbeat.max(Duration::from_millis(1)));
+        let mut options = Options::timed(from.heartbeat.max(Duration::from_millis(1)));
         options.zero = from.zero;
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
         Ok(options)

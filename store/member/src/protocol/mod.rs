@@ -1,4 +1,4 @@
-//! The protocols that `synod serve` offers: each has an entry in [`PROTOCOLS`] and a file in this folder.
+//! The protocols that `synod serve` offers: each has an entry in [`PROTOCOLS`] and a file in this directory.
 //!
 //! Everything around a replica is generic over [`synod_core::Protocol`]. [`Served`] adds what a server needs to run a
 //! protocol: its name, its own flags, the possible cluster sizes, and the guarantees that it lacks. Nothing else in
@@ -13,6 +13,7 @@ mod pbft;
 mod pow;
 mod raft;
 
+use std::path::Path;
 use std::time::Duration;
 
 pub use synod_core::Coordinator;
@@ -22,7 +23,6 @@ use synod_front::values::{Address, ConfigError};
 use synod_proxy::witness::signer::Signing;
 
 pub use self::chosen::Chosen;
-use crate::config::Settings;
 use crate::flag::Flag;
 
 /// A protocol that `synod serve` can run.
@@ -76,7 +76,7 @@ pub trait Served: Described + Send + 'static {
         None
     }
 
-    /// The timeout of proposals and fences, in addition to two election timeouts.
+    /// The timeout of proposals and read barriers, in addition to two election timeouts.
     fn patience(_flags: &Chosen) -> Duration {
         PATIENCE
     }
@@ -85,13 +85,13 @@ pub trait Served: Described + Send + 'static {
     fn offer(flags: &Chosen) -> Offer;
 }
 
-/// The usual timeout of proposals and fences, in addition to two election timeouts.
+/// The usual timeout of proposals and read barriers, in addition to two election timeouts.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The description of a protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
-    /// Its name on command lines, in the data folder, in the peers' handshake, and in `consensus/protocols`.
+    /// Its name on command lines, in the data directory, in the peers' handshake, and in `consensus/protocols`.
     pub name: &'static str,
     /// One line for `--help`.
     pub about: &'static str,
@@ -154,7 +154,7 @@ impl Sizes {
     pub const ANY: Sizes = Sizes { usual: 3, possible: |count| count >= 1, rule: "one or more" };
 }
 
-/// Whether a member may restart with an empty folder under its old id.
+/// Whether a member may restart with an empty directory under its old id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskLoss {
     /// No: its votes and promises are lost, and it could contradict them.
@@ -166,9 +166,18 @@ pub enum DiskLoss {
 /// The sources of a protocol's options.
 #[derive(Clone, Copy, Debug)]
 pub struct OptionSources<'a> {
-    /// Its own flags, the timing, and the data folder, which is locked. A protocol's own files there, such as a key,
-    /// need names of their own.
-    pub settings: &'a Settings,
+    /// The values of its own flags.
+    pub flags: &'a Chosen,
+    /// `--heartbeat-interval`.
+    pub heartbeat: Duration,
+    /// `--election-timeout`.
+    pub election_timeout: Duration,
+    /// The least number of commands between snapshots.
+    pub snapshot_commands: u64,
+    /// The least number of bytes of commands between snapshots; `None` for the protocol's default.
+    pub snapshot_bytes: Option<u64>,
+    /// The data directory, which is locked. A protocol's own files there, such as a key, need names of their own.
+    pub data_dir: &'a Path,
     /// The cluster's id, to be included in signatures.
     pub cluster: u64,
     /// This member.

@@ -11,9 +11,8 @@ impl Served for MultiPaxos {
     const FLAGS: &'static [Flag] = &[LEASE_READS, LEADER_PRIORITY];
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
-        let mut options =
-            Options::timed(from.settings.timing.heartbeat, from.settings.timing.election_timeout);
-        options.lease_reads = from.settings.protocol_flags.switch(LEASE_READS.name)?;
+        let mut options = Options::timed(from.heartbeat, from.election_timeout);
+        options.lease_reads = from.flags.switch(LEASE_READS.name)?;
         options.seals = true;
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
         Ok(options)

@@ -19,8 +19,8 @@ impl Served for Paxos {
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
         // Without a leader, no election timeout applies: a message without a response is repeated after a heartbeat
         // interval, and another member takes over a slot that stays open for two.
-        let mut options = Options::timed(from.settings.timing.heartbeat.max(Duration::from_millis(1)));
-        options.jitter = from.settings.protocol_flags.switch("jitter")?;
+        let mut options = Options::timed(from.heartbeat.max(Duration::from_millis(1)));
+        options.jitter = from.flags.switch("jitter")?;
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
         Ok(options)
     }

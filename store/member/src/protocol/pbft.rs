@@ -30,8 +30,8 @@ impl Served for Pbft {
     };
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
-        let path = |flag: &str, usual: &str| match from.settings.protocol_flags.text(flag) {
-            "" => from.settings.data_dir.join(usual),
+        let path = |flag: &str, usual: &str| match from.flags.text(flag) {
+            "" => from.data_dir.join(usual),
             given => PathBuf::from(given),
         };
         let secret = read_secret(&path("pbft-key", "pbft.key"))?;
@@ -61,12 +61,12 @@ impl Served for Pbft {
         keys.cover(from.founders.voters.iter().copied())
             .map_err(|wrong| ConfigError::new(format!("--pbft-peers-keys={}: {wrong}", file.display())))?;
         let options = Options {
-            view_timeout: from.settings.timing.election_timeout * 2,
-            heartbeat: from.settings.timing.heartbeat * 2,
+            view_timeout: from.election_timeout * 2,
+            heartbeat: from.heartbeat * 2,
             // The flag counts commands, the protocol proposals: as many as hold this number of commands under full
             // load.
-            snapshot_every: from.settings.snapshots.commands.div_ceil(1024),
-            snapshot_bytes: from.settings.snapshots.bytes.unwrap_or(Options::default().snapshot_bytes),
+            snapshot_every: from.snapshot_commands.div_ceil(1024),
+            snapshot_bytes: from.snapshot_bytes.unwrap_or(Options::default().snapshot_bytes),
             keys,
             ..Options::default()
         };

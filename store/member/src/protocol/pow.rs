@@ -63,7 +63,7 @@ impl Served for Pow {
     }
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
-        let (flags, spacing) = (&from.settings.protocol_flags, spacing(&from.settings.protocol_flags)?);
+        let (flags, spacing) = (from.flags, spacing(from.flags)?);
         let miners = u32::try_from(from.founders.voters.len()).unwrap_or(u32::MAX);
         let mut options = Options::paced(spacing, miners, HASHES, SLICE_EVERY);
         options.mining = match hashes(flags)? {

@@ -25,11 +25,10 @@ impl Served for Raft {
     ];
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
-        let mut options =
-            Options::timed(from.settings.timing.heartbeat, from.settings.timing.election_timeout);
-        options.pre_vote = from.settings.protocol_flags.switch("pre-vote")?;
-        options.eager_start = from.settings.protocol_flags.switch("initial-election-tick-advance")?;
-        options.lease_reads = from.settings.protocol_flags.switch(LEASE_READS.name)?;
+        let mut options = Options::timed(from.heartbeat, from.election_timeout);
+        options.pre_vote = from.flags.switch("pre-vote")?;
+        options.eager_start = from.flags.switch("initial-election-tick-advance")?;
+        options.lease_reads = from.flags.switch(LEASE_READS.name)?;
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
         Ok(options)
     }

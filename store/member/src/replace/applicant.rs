@@ -9,13 +9,13 @@ use synod_core::NodeId;
 use synod_net::{Address, PeerSecurity};
 use synod_node::{Applicant, Arrival, Decline, MEMBERS_MAX, MemberReply, MemberRequest, Past, PeerReport};
 
-use super::lobby::Lobby;
+use super::applicant_port::ApplicantPort;
 use super::remote::{self, Answer, RETRY, Survey, WRONG_TOKEN};
 use crate::config::Settings;
 use crate::error::MemberError;
-use crate::folder::Membership;
+use crate::identity_file::Membership;
 use crate::layout::Paths;
-use crate::node::joining::{Described, Page};
+use crate::node::cluster_page::{ListedMember, Page};
 
 /// Running members dial a lost one every second, so after this time they have made themselves known.
 const LISTEN_FIRST: Duration = Duration::from_millis(1500);
@@ -66,11 +66,11 @@ pub(super) async fn arrive(
     if let Ok(Some(old)) = Membership::read(&Paths::of(&settings.data_dir)) {
         known.extend(old.addresses().into_values().filter(|urls| *urls != process.urls));
     }
-    let (lobby, transport) =
-        Lobby::open(settings, security, id, (past == Past::MayCreate).then_some(cluster))?;
+    let (applicant_port, transport) =
+        ApplicantPort::open(settings, security, id, (past == Past::MayCreate).then_some(cluster))?;
     let mut report_at = since + LISTEN_FIRST + RETRY * 3;
     loop {
-        let asked: Vec<_> = known.union(&lobby.callers()).cloned().collect();
+        let asked: Vec<_> = known.union(&applicant_port.callers()).cloned().collect();
         let has_listened = since.elapsed() >= LISTEN_FIRST;
         let mut survey = Survey::take(&asked, security).await;
         // A member at this process's own address counts: it may be the leader.
@@ -99,7 +99,7 @@ pub(super) async fn arrive(
 
 impl Process<'_> {
     /// The member at this process's address.
-    fn holder<'p>(&self, page: &'p Page) -> Option<&'p Described> {
+    fn holder<'p>(&self, page: &'p Page) -> Option<&'p ListedMember> {
         page.members.iter().find(|member| member.urls == self.urls)
     }
 

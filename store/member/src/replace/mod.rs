@@ -3,14 +3,14 @@
 //! | module | what |
 //! |---|---|
 //! | this one | whether the data directory can still be used |
-//! | `applicant`, `lobby` | a process without data, and its peer port while it waits |
-//! | `desk` | a running member's answers to it |
+//! | `applicant`, `applicant_port` | a process without data, and its peer port while it waits |
+//! | `join_handler` | a running member's answers to it |
 //! | `remote` | the requests between the two |
 //! | `scale` | the client of `synod scale` |
 
 mod applicant;
-pub(crate) mod desk;
-mod lobby;
+mod applicant_port;
+pub(crate) mod join_handler;
 mod remote;
 pub(crate) mod scale;
 
@@ -22,13 +22,13 @@ use synod_wal::LogError;
 
 use self::remote::Survey;
 use crate::config::{ClusterState, Settings};
-use crate::error::MemberError;
-use crate::folder::{FolderError, Membership};
-use crate::layout::{self, LayoutLock, Paths, remains};
+use crate::error::{DataDirError, MemberError};
+use crate::identity_file::Membership;
+use crate::layout::{self, LayoutLock, Paths, leftovers};
 use crate::protocol::Served;
 
 /// Whether a member that has ended with this error should try to replace itself.
-pub(crate) fn may_cure(settings: &Settings, error: &MemberError) -> bool {
+pub(crate) fn may_replace(settings: &Settings, error: &MemberError) -> bool {
     let is_lost = match error {
         MemberError::Removed
         | MemberError::LostLog(_)
@@ -68,7 +68,7 @@ pub(crate) async fn prepare<P: Served>(
         return Ok(None);
     }
     let past = match settings.founding.state {
-        _ if loss.is_some() || remains::exist(settings)? => Past::HasRun,
+        _ if loss.is_some() || leftovers::exist(settings)? => Past::HasRun,
         ClusterState::New => Past::MayCreate,
         ClusterState::Existing => Past::MustJoin,
     };
@@ -85,7 +85,7 @@ pub(crate) async fn prepare<P: Served>(
     };
     // Only now: without a working cluster, they may be all that there is to recover from.
     if past == Past::HasRun {
-        remains::set_aside(settings, &lock)?;
+        leftovers::set_aside(settings, &lock)?;
     }
     Ok(Some(membership))
 }
@@ -109,8 +109,8 @@ fn check_flags<P: Served>(settings: &Settings) -> Result<(), MemberError> {
     }
 }
 
-fn is_unusable(found: &Result<Option<Membership>, FolderError>) -> bool {
-    matches!(found, Ok(None) | Err(FolderError::Damaged { .. }))
+fn is_unusable(found: &Result<Option<Membership>, DataDirError>) -> bool {
+    matches!(found, Ok(None) | Err(DataDirError::Damaged { .. }))
 }
 
 /// Whether the identity can be read, if need be after rebuilding it: the log has the IDs, and the other members or the
@@ -124,12 +124,12 @@ async fn recover_identity(settings: &Settings, security: &PeerSecurity) -> Resul
         }
         return Ok(true);
     }
-    let Some(owner) = remains::owner(settings).filter(|_| paths.state.is_dir()) else { return Ok(false) };
+    let Some(owner) = leftovers::owner(settings).filter(|_| paths.state.is_dir()) else { return Ok(false) };
     let survey = Survey::take(&applicant::others(settings), security).await;
-    let told = Membership::told(settings);
+    let configured = Membership::from_flags(settings);
     let rebuilt = match survey.pages().find(|page| page.cluster == owner.cluster) {
         Some(page) => Membership { protocol: page.protocol.clone(), ..page.membership(settings, owner.node) },
-        None if (told.cluster, told.member) == (owner.cluster, owner.node) => told,
+        None if (configured.cluster, configured.member) == (owner.cluster, owner.node) => configured,
         None => return Ok(false),
     };
     let _locked = synod_wal::RealDisk::open(&paths.state)?;

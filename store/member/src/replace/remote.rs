@@ -10,7 +10,7 @@ use synod_net::http::{Connection, Request};
 use synod_net::{Address, MEMBERSHIP_PATH, PeerSecurity};
 use synod_node::{MemberReply, MemberRequest};
 
-use crate::node::joining::{self, ANSWER_MAX, Page};
+use crate::node::cluster_page::{self, ANSWER_MAX, Page};
 
 /// The pause between two attempts.
 pub(super) const RETRY: Duration = Duration::from_millis(200);
@@ -35,8 +35,8 @@ pub(super) async fn ask(address: &Address, security: &PeerSecurity) -> Answer {
         let value: Value = serde_json::from_str(body).ok()?;
         Some(Answer::Waiting { id: NodeId(value["applicant"].as_u64()?), creates: value["creates"].as_u64() })
     };
-    match joining::fetch(address, "/synod/cluster", security, ANSWER_MAX).await {
-        Ok(body) => (joining::parse(&body).map(Answer::Member).or_else(|| waiting(&body)))
+    match cluster_page::fetch(address, "/synod/cluster", security, ANSWER_MAX).await {
+        Ok(body) => (cluster_page::parse(&body).map(Answer::Member).or_else(|| waiting(&body)))
             .unwrap_or_else(|| Answer::Failed("its description of the cluster is invalid".to_owned())),
         Err(why) => Answer::Failed(why),
     }

@@ -33,13 +33,13 @@ pub struct WitnessSigner {
     name: String,
     cluster: u64,
     signing: Signing,
-    proxies: Mutex<HashMap<ClientId, Kept>>,
+    proxies: Mutex<HashMap<ClientId, AnswerCache>>,
     /// The commands whose results another thread completes.
     reading: Mutex<HashSet<(ClientId, u64)>>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct AnswerCache {
     /// The results with a sequence number, by which a listener knows the last one that it has read.
     answers: VecDeque<(u64, Item)>,
     bytes: usize,
@@ -48,7 +48,7 @@ struct Kept {
     changed: Arc<Notify>,
 }
 
-impl Kept {
+impl AnswerCache {
     fn keep(&mut self, number: u64, bytes: Bytes) {
         self.bytes += bytes.len();
         self.answers.push_back((self.next, Item::Answer { number, bytes }));

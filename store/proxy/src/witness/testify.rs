@@ -59,7 +59,7 @@ pub async fn testify<B: Backend>(
     let mut answers = signer.listen(client);
     let opened = HubStream::open(backend.store());
     let stream = opened.id;
-    let rope = backend.wakers().register(stream);
+    let waker = backend.wakers().register(stream);
     let (tell, mut told) = mpsc::unbounded_channel();
     let witness = Witness { backend, request_bytes_max, signer, client, tell };
     // The first message identifies the proxy.
@@ -80,7 +80,7 @@ pub async fn testify<B: Backend>(
                     Some(body) => witness.heed(stream, understood(body)?, &mut items),
                     None => return Ok(()),
                 },
-                () = rope.woken() => {}
+                () = waker.woken() => {}
                 () = answers.changed.notified() => {}
             }
             while let Ok(item) = told.try_recv() {

@@ -10,13 +10,13 @@ use synod_client::Client;
 use synod_net::{PeerSecurity, http};
 use tokio::task::JoinSet;
 
-use super::target::Endpoint;
+use super::address::Endpoint;
 
 /// The timeout of a poll, and of the read in it.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// The result of one poll of a member.
-pub(super) struct Look {
+pub(super) struct PollResult {
     pub(super) at: Instant,
     pub(super) status: pb::StatusResponse,
     pub(super) members: Vec<pb::Member>,
@@ -26,26 +26,26 @@ pub(super) struct Look {
     pub(super) figures: BTreeMap<String, f64>,
 }
 
-impl Look {
+impl PollResult {
     pub(super) fn id(&self) -> u64 {
         self.status.header.as_ref().map_or(0, |header| header.member_id)
     }
 }
 
 /// Polls all endpoints concurrently; those that do not respond are missing in the result.
-pub(super) async fn look_at(endpoints: &[Endpoint]) -> BTreeMap<Endpoint, Look> {
-    let mut looking = JoinSet::new();
+pub(super) async fn look_at(endpoints: &[Endpoint]) -> BTreeMap<Endpoint, PollResult> {
+    let mut polling = JoinSet::new();
     for endpoint in endpoints.iter().cloned() {
-        looking.spawn(async move {
-            let look = look_at_one(&endpoint).await.ok()?;
-            Some((endpoint, look))
+        polling.spawn(async move {
+            let poll = poll_one(&endpoint).await.ok()?;
+            Some((endpoint, poll))
         });
     }
-    looking.join_all().await.into_iter().flatten().collect()
+    polling.join_all().await.into_iter().flatten().collect()
 }
 
-async fn look_at_one(endpoint: &Endpoint) -> Result<Look> {
-    let looking = async {
+async fn poll_one(endpoint: &Endpoint) -> Result<PollResult> {
+    let polling = async {
         let mut client = Client::connect(&endpoint.addresses().await?, Vec::new()).await?;
         let status = client.call(Method::Status, &pb::StatusRequest {}).await?;
         // The member's local view, which needs no majority.
@@ -53,14 +53,17 @@ async fn look_at_one(endpoint: &Endpoint) -> Result<Look> {
         let members = client.call::<pb::MemberListResponse>(Method::MemberList, &list).await?.members;
         // A member may serve its metrics at another URL; the rest is still useful.
         let figures = page(&client).await.map(|page| figures(&page)).unwrap_or_default();
-        Ok::<_, anyhow::Error>((client, Look { at: Instant::now(), status, members, read: None, figures }))
+        Ok::<_, anyhow::Error>((
+            client,
+            PollResult { at: Instant::now(), status, members, read: None, figures },
+        ))
     };
-    let (mut client, look) = tokio::time::timeout(ANSWER_MAX, looking).await??;
+    let (mut client, poll) = tokio::time::timeout(ANSWER_MAX, polling).await??;
     let request = pb::RangeRequest { key: "health".into(), ..pb::RangeRequest::default() };
     let asked = Instant::now();
     let reading = client.call::<pb::RangeResponse>(Method::Range, &request);
     let answered = tokio::time::timeout(ANSWER_MAX, reading).await.is_ok_and(|answer| answer.is_ok());
-    Ok(Look { read: answered.then(|| asked.elapsed()), ..look })
+    Ok(PollResult { read: answered.then(|| asked.elapsed()), ..poll })
 }
 
 /// Fetches `/metrics`.

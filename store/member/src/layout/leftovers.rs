@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 
 use synod_wal::{Identity, RealDisk, segment};
 
-use super::{IDENTITY, LayoutLock, Paths, create_dir, failed, log_move, names, rename};
+use super::files::{create_dir, failed, is_same, names, rename};
+use super::paths::{IDENTITY, Paths};
+use super::{LayoutLock, log_move};
 use crate::config::Settings;
-use crate::error::MemberError;
-use crate::folder::FolderError;
+use crate::error::{DataDirError, MemberError};
 
 /// The directory with the files of the last member that was replaced here.
 const LOST: &str = "member.lost";
@@ -21,7 +22,7 @@ fn log_dir(settings: &Settings) -> PathBuf {
 }
 
 /// Whether a member has left files, even empty ones.
-pub(crate) fn exist(settings: &Settings) -> Result<bool, FolderError> {
+pub(crate) fn exist(settings: &Settings) -> Result<bool, DataDirError> {
     let state = names(&Paths::of(&settings.data_dir).state, &[IDENTITY, "applied", "snapshot-", "values-"])?;
     Ok(!state.is_empty() || !log_move::segments(&log_dir(settings))?.is_empty())
 }
@@ -47,7 +48,7 @@ pub(crate) fn set_aside(settings: &Settings, _: &LayoutLock) -> Result<(), Membe
     let dir = log_dir(settings);
     let segments = names(&dir, &["log-"])?;
     if !segments.is_empty() {
-        let lost = if super::is_same(&dir, &settings.data_dir) { lost.clone() } else { vacate(&dir)? };
+        let lost = if is_same(&dir, &settings.data_dir) { lost.clone() } else { vacate(&dir)? };
         create_dir(&lost)?;
         segments.iter().try_for_each(|name| rename(&dir.join(name), &lost.join(name)))?;
     }
@@ -55,7 +56,7 @@ pub(crate) fn set_aside(settings: &Settings, _: &LayoutLock) -> Result<(), Membe
     Ok(())
 }
 
-fn vacate(parent: &Path) -> Result<PathBuf, FolderError> {
+fn vacate(parent: &Path) -> Result<PathBuf, DataDirError> {
     let lost = parent.join(LOST);
     if lost.exists() {
         fs::remove_dir_all(&lost).map_err(failed("removing", &lost))?;

@@ -1,4 +1,4 @@
-//! A member's data folder: `member/snap/db` and `member/wal`.
+//! A member's data directory: `member/snap/db` and `member/wal`.
 //!
 //! What the storage file holds is a little old, because etcd writes to it every now and then. The log has the rest: the entries above the
 //! file's consistent index, as far as they were committed. A member that is alone commits what else its log holds when it starts; where
@@ -15,7 +15,7 @@ use synod_kv::Store;
 use crate::contents::Contents;
 use crate::error::Error;
 use crate::image::{self, Hash};
-use crate::log::{Log, Said};
+use crate::log::{Log, LogItem};
 use crate::proto::{Entry, HardState, Metadata, Saved};
 use crate::replay::Replay;
 
@@ -28,16 +28,16 @@ pub enum Until {
     End,
 }
 
-/// A member's data folder.
+/// A member's data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Folder {
+pub struct MemberDirectory {
     snap: PathBuf,
     wal: PathBuf,
 }
 
-/// What a member's folder holds.
+/// What a member's directory holds.
 #[derive(Debug)]
-pub struct Holding {
+pub struct MemberData {
     /// The member's id.
     pub member: u64,
     /// Its cluster's id.
@@ -52,31 +52,32 @@ pub struct Holding {
     pub beyond: u64,
 }
 
-impl Folder {
-    /// Recognises a data folder of etcd (`--data-dir`), or its part `member`; nothing when it is none.
+impl MemberDirectory {
+    /// Recognises a data directory of etcd (`--data-dir`), or its part `member`; nothing when it is none.
     #[must_use]
-    pub fn find(path: &Path) -> Option<Folder> {
+    pub fn find(path: &Path) -> Option<MemberDirectory> {
         [path.join("member"), path.to_owned()].into_iter().find_map(|member| {
-            let folder = Folder { snap: member.join("snap"), wal: member.join("wal") };
-            let is_etcd = folder.snap.join("db").is_file() || matches!(Log::find(&folder.wal), Ok(Some(_)));
-            is_etcd.then_some(folder)
+            let directory = MemberDirectory { snap: member.join("snap"), wal: member.join("wal") };
+            let is_etcd =
+                directory.snap.join("db").is_file() || matches!(Log::find(&directory.wal), Ok(Some(_)));
+            is_etcd.then_some(directory)
         })
     }
 
     /// The same with its log elsewhere (`--wal-dir`).
     #[must_use]
-    pub fn with_wal(self, wal: &Path) -> Folder {
-        Folder { wal: wal.to_owned(), ..self }
+    pub fn with_wal(self, wal: &Path) -> MemberDirectory {
+        MemberDirectory { wal: wal.to_owned(), ..self }
     }
 
-    /// Whether `etcdctl snapshot restore` or `etcdutl snapshot restore` made the folder, and no member has run on it yet: its log holds the
-    /// members alone, and nothing was ever elected.
+    /// Whether `etcdctl snapshot restore` or `etcdutl snapshot restore` made the directory, and no member has run on it
+    /// yet: its log holds the members alone, and nothing was ever elected.
     ///
     /// # Errors
     /// What is damaged, with file and place.
     pub fn is_just_restored(&self) -> Result<bool, Error> {
         let Some(log) = Log::find(&self.wal)? else { return Ok(false) };
-        let Known { state, saved, .. } = Known::read(&log)?;
+        let LogSummary { state, saved, .. } = LogSummary::read(&log)?;
         let is_untouched = saved.index > 0 && saved.index == state.commit && state.term <= 1;
         Ok(is_untouched && entries_after(&log, saved.index)?.is_empty())
     }
@@ -101,17 +102,18 @@ impl Folder {
         Ok(replay.end().1.members.into_values().collect())
     }
 
-    /// Reads everything; nothing in the folder changes. The member must not run: what it writes meanwhile would be seen in part.
+    /// Reads everything; nothing in the directory changes. The member must not run: what it writes meanwhile would be
+    /// seen in part.
     ///
     /// # Errors
     /// What is missing or damaged, with file and place.
-    pub fn read(&self, until: Until) -> Result<Holding, Error> {
+    pub fn read(&self, until: Until) -> Result<MemberData, Error> {
         let Some(log) = Log::find(&self.wal)? else {
             let what = "the log of this member is missing: with --wal-dir it is elsewhere; the storage file alone, \
              `member/snap/db`, can be restored like a snapshot with --skip-hash-check";
             return Err(Error::unfit(what).within(&self.wal));
         };
-        let Known { metadata, state, saved } = Known::read(&log)?;
+        let LogSummary { metadata, state, saved } = LogSummary::read(&log)?;
         let (store, contents) = self.read_storage(saved)?;
         let base = contents.index;
         let entries = entries_after(&log, base)?;
@@ -134,7 +136,7 @@ impl Folder {
         let (store, contents) = replay.end();
         let beyond = (entries.len() - replayed) as u64;
         let (member, cluster, replayed) = (metadata.node, metadata.cluster, replayed as u64);
-        Ok(Holding { member, cluster, store, contents, replayed, beyond })
+        Ok(MemberData { member, cluster, store, contents, replayed, beyond })
     }
 
     /// Reads the storage file, or the newer one that was to take its place.
@@ -170,27 +172,27 @@ impl Contents {
 
 /// What a log says apart from its entries.
 #[derive(Default)]
-struct Known {
+struct LogSummary {
     metadata: Metadata,
     state: HardState,
     /// The last snapshot that counts.
     saved: Saved,
 }
 
-impl Known {
-    fn read(log: &Log) -> Result<Known, Error> {
-        let mut known = Known::default();
+impl LogSummary {
+    fn read(log: &Log) -> Result<LogSummary, Error> {
+        let mut known = LogSummary::default();
         let mut metadata: Option<Metadata> = None;
         let mut snapshots = Vec::new();
         log.read(None, |said| {
             match said {
-                Said::Metadata(it) if metadata.as_ref().is_some_and(|before| *before != it) => {
+                LogItem::Metadata(it) if metadata.as_ref().is_some_and(|before| *before != it) => {
                     return Err(Error::unfit("the rest is another member's log"));
                 }
-                Said::Metadata(it) => metadata = Some(it),
-                Said::State(it) => known.state = it,
-                Said::Snapshot(it) => snapshots.push(it),
-                Said::Entry(_) => {}
+                LogItem::Metadata(it) => metadata = Some(it),
+                LogItem::State(it) => known.state = it,
+                LogItem::Snapshot(it) => snapshots.push(it),
+                LogItem::Entry(_) => {}
             }
             Ok(())
         })?;
@@ -206,7 +208,7 @@ impl Known {
 fn entries_after(log: &Log, base: u64) -> Result<Vec<Entry>, Error> {
     let mut entries: Vec<Entry> = Vec::new();
     log.read(Some(base), |said| {
-        let Said::Entry(entry) = said else { return Ok(()) };
+        let LogItem::Entry(entry) = said else { return Ok(()) };
         if entry.index <= base {
             return Ok(());
         }
@@ -274,25 +276,25 @@ mod tests {
         Image::new(Store::new().freeze_view(), contents).saved().flat_map(Result::unwrap).collect()
     }
 
-    fn folder(db: &[u8], records: &[(i64, Vec<u8>)]) -> (tempfile::TempDir, Folder) {
+    fn directory(db: &[u8], records: &[(i64, Vec<u8>)]) -> (tempfile::TempDir, MemberDirectory) {
         let dir = tempfile::tempdir().expect("a folder");
         for part in ["member/snap", "member/wal"] {
             std::fs::create_dir_all(dir.path().join(part)).expect("a folder");
         }
         std::fs::write(dir.path().join("member/snap/db"), db).expect("it can be written");
         std::fs::write(dir.path().join("member/wal").join(FILE), log_of(records)).expect("it can be written");
-        let folder = Folder::find(dir.path()).expect("it is recognised");
-        (dir, folder)
+        let directory = MemberDirectory::find(dir.path()).expect("it is recognised");
+        (dir, directory)
     }
 
-    fn keys(holding: &Holding) -> Vec<String> {
+    fn keys(holding: &MemberData) -> Vec<String> {
         let all =
             synod_kv::op::RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
         let reply = holding.store.range(&all).expect("the present can be read");
         reply.kvs.iter().map(|pair| String::from_utf8_lossy(pair.key).into_owned()).collect()
     }
 
-    /// Only a folder that no member has used yet counts as restored.
+    /// Only a directory that no member has used yet counts as restored.
     #[test]
     fn a_restored_folder_is_known() {
         let state = |term, commit| (3, HardState { term, commit }.encode_to_vec());
@@ -302,8 +304,8 @@ mod tests {
             (vec![metadata(1), put(1, 1), state(1, 1), snapshot(1), put(2, 1)], false),
             (vec![metadata(1), put(1, 1), state(1, 1)], false),
         ] {
-            let (_dir, folder) = folder(&storage(1, 1), &log);
-            assert_eq!(folder.is_just_restored().expect("it is sound"), expected);
+            let (_dir, directory) = directory(&storage(1, 1), &log);
+            assert_eq!(directory.is_just_restored().expect("it is sound"), expected);
         }
     }
 
@@ -316,8 +318,8 @@ mod tests {
             (3, Until::End, &["2/1", "3/2"], 0),
             (1, Until::Committed, &["2/1", "3/2"], 0),
         ] {
-            let (_dir, folder) = folder(&storage(1, voters), &log);
-            let holding = folder.read(until).expect("it is sound");
+            let (_dir, directory) = directory(&storage(1, voters), &log);
+            let holding = directory.read(until).expect("it is sound");
             assert_eq!(keys(&holding), expected, "{voters} voters, {until:?}");
             assert_eq!(holding.beyond, beyond);
             assert_eq!((holding.member, holding.cluster), (1, 9));
@@ -328,12 +330,12 @@ mod tests {
     #[test]
     fn a_newer_storage_file_takes_the_old_ones_place() {
         let log = [metadata(1), state(7), snapshot(7), put(8, 2), state(8), snapshot(9)];
-        let (dir, folder) = folder(&storage(3, 3), &log);
-        let missing = folder.read(Until::Committed).expect_err("entries 4 to 7 are nowhere").to_string();
+        let (dir, directory) = directory(&storage(3, 3), &log);
+        let missing = directory.read(Until::Committed).expect_err("entries 4 to 7 are nowhere").to_string();
         assert!(missing.contains("entry 7") && missing.contains("0000000000000007.snap.db"), "{missing}");
         let newer = dir.path().join("member/snap/0000000000000007.snap.db");
         std::fs::write(newer, storage(7, 3)).expect("it can be written");
-        assert_eq!(keys(&folder.read(Until::Committed).expect("it is there now")), ["8/2"]);
+        assert_eq!(keys(&directory.read(Until::Committed).expect("it is there now")), ["8/2"]);
     }
 
     /// What no crash leaves behind is refused, and said.
@@ -346,28 +348,28 @@ mod tests {
             (vec![metadata(1), (7, Vec::new())], "unknown kind 7"),
             (vec![metadata(1), (2, vec![0xff])], "is corrupt"),
         ] {
-            let (_dir, folder) = folder(&storage(1, 1), &log);
-            let error = folder.read(Until::Committed).expect_err("it cannot be").to_string();
+            let (_dir, directory) = directory(&storage(1, 1), &log);
+            let error = directory.read(Until::Committed).expect_err("it cannot be").to_string();
             assert!(error.contains(expected), "{error}\nexpected: {expected}");
         }
-        let (dir, folder) = folder(&storage(1, 1), &[metadata(1)]);
+        let (dir, directory) = directory(&storage(1, 1), &[metadata(1)]);
         let wal = dir.path().join("member/wal");
         std::fs::write(wal.join("0000000000000002-0000000000000005.wal"), log_of(&[]))
             .expect("it can be written");
-        let error = folder.read(Until::Committed).expect_err("the second file is missing").to_string();
+        let error = directory.read(Until::Committed).expect_err("the second file is missing").to_string();
         assert!(error.contains("a file of the log is missing"), "{error}");
         std::fs::remove_dir_all(wal).expect("it can be removed");
-        let error = folder.read(Until::Committed).expect_err("the log is missing").to_string();
+        let error = directory.read(Until::Committed).expect_err("the log is missing").to_string();
         assert!(error.contains("--wal-dir"), "{error}");
     }
 
     /// A member that runs is left alone.
     #[test]
     fn a_running_member_is_not_read() {
-        let (dir, folder) = folder(&storage(1, 1), &[metadata(1)]);
+        let (dir, directory) = directory(&storage(1, 1), &[metadata(1)]);
         let db = std::fs::File::open(dir.path().join("member/snap/db")).expect("it is there");
         db.lock().expect("it can be locked");
-        let error = folder.read(Until::Committed).expect_err("it is in use").to_string();
+        let error = directory.read(Until::Committed).expect_err("it is in use").to_string();
         assert!(error.contains("running etcd"), "{error}");
     }
 }

@@ -7,15 +7,15 @@ use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind, signal};
 
 /// SIGINT, SIGTERM and SIGHUP.
-pub(super) struct Ends {
+pub(super) struct StopSignals {
     interrupt: unix::Signal,
     terminate: unix::Signal,
     hang_up: unix::Signal,
 }
 
-impl Ends {
-    pub(super) fn new() -> std::io::Result<Ends> {
-        Ok(Ends {
+impl StopSignals {
+    pub(super) fn new() -> std::io::Result<StopSignals> {
+        Ok(StopSignals {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
             hang_up: signal(SignalKind::hangup())?,
@@ -23,7 +23,7 @@ impl Ends {
     }
 
     /// Waits for a signal.
-    pub(super) async fn asked(&mut self) -> Signal {
+    pub(super) async fn recv(&mut self) -> Signal {
         tokio::select! {
             _ = self.interrupt.recv() => Signal::INT,
             _ = self.terminate.recv() => Signal::TERM,

@@ -9,34 +9,35 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use synod_core::NodeId;
-use synod_net::{Address, Answering, Identity, Inbound, PeerSecurity, Transport};
+use synod_net::{Address, Identity, Inbound, PageFuture, PeerSecurity, Transport};
 use synod_node::{Greeting, LinkEvent, MEMBERS_MAX, Rejection};
 use tokio::sync::oneshot;
 
 use crate::config::Settings;
 use crate::error::MemberError;
+use crate::listeners::listen_peers;
 
-pub(super) struct Lobby {
+pub(super) struct ApplicantPort {
     page: String,
     hosts: Vec<String>,
     callers: Mutex<BTreeSet<Vec<Address>>>,
 }
 
-impl Lobby {
+impl ApplicantPort {
     /// Serves the peer ports until the transport is dropped. `creates` is the cluster that this process would create.
     pub(super) fn open(
         settings: &Settings,
         security: &Arc<PeerSecurity>,
         me: NodeId,
         creates: Option<u64>,
-    ) -> Result<(Arc<Lobby>, Transport), MemberError> {
+    ) -> Result<(Arc<ApplicantPort>, Transport), MemberError> {
         let page = serde_json::json!({ "applicant": me.0, "creates": creates }).to_string();
         let hosts =
             settings.founding.cluster.members.values().flatten().map(|url| url.host.clone()).collect();
-        let lobby = Arc::new(Lobby { page, hosts, callers: Mutex::default() });
+        let applicant_port = Arc::new(ApplicantPort { page, hosts, callers: Mutex::default() });
         let (protocol, security) = (settings.protocol.row.name, security.clone());
         let identity = Identity { me, cluster: 0, protocol, addresses: Vec::new(), security };
-        Ok((lobby.clone(), Transport::start(identity, crate::member::listen_peers(settings)?, lobby)))
+        Ok((applicant_port.clone(), Transport::start(identity, listen_peers(settings)?, applicant_port)))
     }
 
     /// The peer URLs of each member that has dialled this address.
@@ -45,7 +46,7 @@ impl Lobby {
     }
 }
 
-impl Inbound for Lobby {
+impl Inbound for ApplicantPort {
     fn intercept(&self, greeting: &Greeting) -> bool {
         let mut callers = self.callers.lock();
         if callers.len() < MEMBERS_MAX {
@@ -60,8 +61,8 @@ impl Inbound for Lobby {
         self.hosts.clone()
     }
 
-    fn page(&self, path: &str, _: &str) -> Option<Answering> {
-        (path == "/synod/cluster").then(|| Box::pin(std::future::ready(self.page.clone())) as Answering)
+    fn page(&self, path: &str, _: &str) -> Option<PageFuture> {
+        (path == "/synod/cluster").then(|| Box::pin(std::future::ready(self.page.clone())) as PageFuture)
     }
 
     // No peer gets this far.

@@ -22,7 +22,7 @@ pub(crate) async fn keep_quota(node: Handle, bytes: u64) {
     let me = node.identity().member;
     let mut coordinator = node.coordinator();
     while coordinator.wait_for(|coordinator| *coordinator == Some(me)).await.is_ok() {
-        let in_force = match node.fence().await {
+        let in_force = match node.read_barrier().await {
             Ok(()) | Err(Failure::Unsupported(_)) => node.store().read().quota(),
             Err(Failure::Stopped) => return,
             Err(_) => {
@@ -111,7 +111,7 @@ impl Window {
 
 async fn compact_to(node: &Handle, revision: i64) {
     let keeps_house =
-        node.standing().coordinator == Some(node.identity().member) && node.identity().member != NodeId(0);
+        node.status().coordinator == Some(node.identity().member) && node.identity().member != NodeId(0);
     let compacted = node.store().read().compacted();
     if !keeps_house || revision <= compacted.max(0) {
         return;

@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use synod_core::Level;
 use synod_core::{Members, NodeId};
 use synod_front::values::Address;
 
-use crate::layout::Paths;
+use crate::error::DataDirError;
+use crate::layout::paths::Paths;
 
 const FIRST_LINE: &str = "synod-member 2";
 /// The same lines, in the flat layout of earlier releases.
@@ -22,35 +23,7 @@ const FIRST_LINE_FLAT: &str = "synod-member 1";
 /// Bytes of the file `member/identity`; a larger one is damaged.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// An error of the data folder.
-#[derive(Debug, thiserror::Error)]
-pub enum FolderError {
-    /// Access failed.
-    #[error("{path}: {action} failed: {source}")]
-    Io {
-        /// The path.
-        path: PathBuf,
-        /// The operation.
-        action: &'static str,
-        /// The system's error.
-        source: io::Error,
-    },
-    /// The file is damaged.
-    #[error(
-        "{path} is damaged ({what}): it identifies the member that owns this directory; restore it from a copy, or replace the member (--auto-replace)"
-    )]
-    Damaged {
-        /// The path.
-        path: PathBuf,
-        /// The fault.
-        what: String,
-    },
-    /// The folder is not a data folder, or belongs to another protocol.
-    #[error("{0}")]
-    Mismatch(String),
-}
-
-/// The identity that a data folder belongs to.
+/// The identity that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Membership {
     /// The cluster's id.
@@ -75,20 +48,20 @@ pub(crate) struct Membership {
     pub(crate) paths: Paths,
     /// Earlier runs used lower command numbers only.
     pub(crate) first_number: u64,
-    /// Whether the folder had an identity already.
+    /// Whether the directory had an identity already.
     pub(crate) was_known: bool,
 }
 
 impl Membership {
-    /// The identity in the folder's file, if it has one.
+    /// The identity in the directory's file, if it has one.
     ///
     /// # Errors
     /// If the file cannot be read, or is damaged and has no intact copy.
-    pub(crate) fn read(paths: &Paths) -> Result<Option<Membership>, FolderError> {
+    pub(crate) fn read(paths: &Paths) -> Result<Option<Membership>, DataDirError> {
         let copy = || Membership::read_file(&paths.identity_copy()?, paths).ok()?;
         match Membership::read_file(&paths.identity, paths) {
             // The copy is written second, and older releases do not write it.
-            Ok(None) | Err(FolderError::Damaged { .. }) if let Some(copy) = copy() => {
+            Ok(None) | Err(DataDirError::Damaged { .. }) if let Some(copy) = copy() => {
                 Ok(Some(copy.after_unknown_runs()))
             }
             other => other,
@@ -96,18 +69,13 @@ impl Membership {
     }
 
     /// The identity in one of the two files.
-    pub(crate) fn read_file(path: &Path, paths: &Paths) -> Result<Option<Membership>, FolderError> {
+    pub(crate) fn read_file(path: &Path, paths: &Paths) -> Result<Option<Membership>, DataDirError> {
         let Some(text) = read(path)? else { return Ok(None) };
-        let body = verified(&text).map_err(|what| FolderError::Damaged { path: path.to_owned(), what })?;
+        let body = verified(&text).map_err(|what| DataDirError::Damaged { path: path.to_owned(), what })?;
         // An intact file that is not understood is of a later release, and must not be repaired.
         parse(&body, paths)
             .map(Some)
-            .map_err(|what| FolderError::Mismatch(format!("{}: {what}", path.display())))
-    }
-
-    /// Whether the folder belongs to a member already.
-    pub(crate) fn is_known(folder: &Path) -> bool {
-        crate::layout::has_member(folder)
+            .map_err(|what| DataDirError::Mismatch(format!("{}: {what}", path.display())))
     }
 
     /// This identity in a cluster that was created from a snapshot with this checksum. The cluster's id depends on it, so that
@@ -136,20 +104,20 @@ impl Membership {
         all
     }
 
-    /// Writes the file and its copy durably. The folder must be locked.
+    /// Writes the file and its copy durably. The directory must be locked.
     ///
     /// # Errors
     /// If the write may have failed.
-    pub(crate) fn save(&self) -> Result<(), FolderError> {
+    pub(crate) fn save(&self) -> Result<(), DataDirError> {
         self.save_as(&self.paths.identity)?;
         self.paths.identity_copy().map_or(Ok(()), |copy| self.save_as(&copy))
     }
 
-    fn save_as(&self, path: &Path) -> Result<(), FolderError> {
+    fn save_as(&self, path: &Path) -> Result<(), DataDirError> {
         let fresh = self.paths.identity.with_extension("new");
         let fail = |action| {
             let path = fresh.clone();
-            move |source| FolderError::Io { path, action, source }
+            move |source| DataDirError::Io { path, action, source }
         };
         // Removes the remains of an interrupted write. Opening them instead could follow a link, or block on a pipe.
         match fs::remove_file(&fresh) {
@@ -166,7 +134,7 @@ impl Membership {
         file.sync_all().map_err(fail("syncing"))?;
         fs::rename(&fresh, path).map_err(fail("renaming"))?;
         File::open(&self.paths.state)
-            .and_then(|folder| folder.sync_all())
+            .and_then(|directory| directory.sync_all())
             .map_err(fail("syncing the directory of"))
     }
 
@@ -201,14 +169,14 @@ impl Membership {
     }
 }
 
-fn read(path: &Path) -> Result<Option<String>, FolderError> {
-    let fail = |source| FolderError::Io { path: path.to_owned(), action: "reading", source };
-    let damaged = |what: &str| FolderError::Damaged { path: path.to_owned(), what: what.to_owned() };
+fn read(path: &Path) -> Result<Option<String>, DataDirError> {
+    let fail = |source| DataDirError::Io { path: path.to_owned(), action: "reading", source };
+    let damaged = |what: &str| DataDirError::Damaged { path: path.to_owned(), what: what.to_owned() };
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(fail(error)),
         Ok(found) if !found.is_file() => {
-            return Err(FolderError::Mismatch(format!("{} is not a regular file", path.display())));
+            return Err(DataDirError::Mismatch(format!("{} is not a regular file", path.display())));
         }
         Ok(found) if found.len() > FILE_BYTES_MAX => return Err(damaged("it is too long")),
         Ok(_) => {}

@@ -7,19 +7,20 @@ use clap::Args;
 use prost::Message;
 use synod_api::Method;
 
+use super::address::Endpoint;
+use super::connection::Connection;
 use super::print;
 use super::style::Style;
-use super::target::{Connection, Endpoint};
 
 /// The endpoints to ask.
 #[derive(Args)]
-pub(crate) struct Whom {
+pub(crate) struct EndpointSelection {
     /// Ask all members of the cluster, at their client URLs, instead of the endpoints
     #[arg(long)]
     cluster: bool,
 }
 
-impl Whom {
+impl EndpointSelection {
     pub(super) async fn endpoints(&self, connection: &Connection) -> Result<Vec<Endpoint>> {
         if !self.cluster {
             return Ok(connection.endpoints.clone());

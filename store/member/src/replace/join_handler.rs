@@ -13,10 +13,10 @@ use synod_node::{Applicant, Decline, MemberReply, MemberRequest};
 
 use super::remote::{self, Answer, WRONG_TOKEN};
 use crate::config::Settings;
-use crate::folder::Membership;
+use crate::identity_file::Membership;
 use crate::node::Handle;
 
-pub(crate) struct Desk {
+pub(crate) struct JoinHandler {
     /// The identity as of this start.
     membership: Membership,
     /// `--initial-cluster-token`, if it is set. A restored cluster may have been created with another.
@@ -24,10 +24,14 @@ pub(crate) struct Desk {
     security: Arc<PeerSecurity>,
 }
 
-impl Desk {
-    pub(crate) fn new(settings: &Settings, membership: &Membership, security: &Arc<PeerSecurity>) -> Desk {
+impl JoinHandler {
+    pub(crate) fn new(
+        settings: &Settings,
+        membership: &Membership,
+        security: &Arc<PeerSecurity>,
+    ) -> JoinHandler {
         let token = settings.founding.is_token_given.then(|| settings.founding.cluster.token.clone());
-        Desk { membership: membership.clone(), token, security: security.clone() }
+        JoinHandler { membership: membership.clone(), token, security: security.clone() }
     }
 
     /// Whether that member has ever talked to this one. It may have voted then, even if it never published its name.

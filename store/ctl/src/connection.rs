@@ -1,0 +1,189 @@
+//! Connects to the first reachable endpoint of a cluster.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+use synod_client::{CallError, tls};
+use synod_tls::client::ClientSide;
+
+use super::address::Endpoint;
+use super::errors::{Refusal, explain, no_quorum, timed_out};
+use super::limits::Limits;
+use super::style::Format;
+use super::target::Target;
+use super::usage::Usage;
+
+/// The pause after all endpoints have failed.
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
+
+/// A client that knows which endpoints can take over from its member.
+pub(crate) struct Client {
+    pub(crate) inner: synod_client::Client,
+    /// In the order of the next attempt; the current endpoint is the last.
+    pub(crate) endpoints: Vec<Endpoint>,
+}
+
+impl Deref for Client {
+    type Target = synod_client::Client;
+
+    fn deref(&self) -> &Self::Target {
+        &self.inner
+    }
+}
+
+impl DerefMut for Client {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.inner
+    }
+}
+
+/// A validated target.
+pub(super) struct Connection {
+    pub(super) endpoints: Vec<Endpoint>,
+    pub(super) format: Format,
+    pub(super) timeout: Duration,
+    dial_timeout: Option<Duration>,
+    pub(super) limits: Limits,
+    /// For endpoints with TLS.
+    side: Option<Arc<ClientSide>>,
+    /// Whether endpoints without a scheme have TLS.
+    prefers_tls: bool,
+}
+
+impl Connection {
+    pub(super) fn new(target: &Target) -> Result<Connection> {
+        if !(0.001..=86_400.0).contains(&target.command_timeout) {
+            let why =
+                format!("--command-timeout={}: expected 0.001 to 86400 seconds", target.command_timeout);
+            return Err(Usage(why).into());
+        }
+        // A list that a script has joined often ends with a comma.
+        let words = target.endpoints.iter().filter(|word| !word.trim().is_empty());
+        let endpoints = words.map(|word| Endpoint::parse(word)).collect::<Result<Vec<_>>>();
+        let endpoints = endpoints.map_err(|wrong| Usage(format!("{wrong:#}")))?;
+        if endpoints.is_empty() {
+            return Err(Usage("--endpoints is empty; give at least one HOST:PORT".to_owned()).into());
+        }
+        target.login.register()?;
+        Ok(Connection {
+            format: target.write_out.of_rows(),
+            dial_timeout: target
+                .dial_timeout
+                .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
+                .filter(|timeout| !timeout.is_zero()),
+            limits: target.limits,
+            side: side(target, &endpoints)?,
+            prefers_tls: target.security.is_wanted(),
+            endpoints,
+            timeout: Duration::from_secs_f64(target.command_timeout),
+        })
+    }
+
+    /// Connects to the first reachable endpoint; all requests carry the given metadata.
+    pub(super) async fn connect_with(&self, metadata: Vec<(String, String)>) -> Result<Client> {
+        self.connect_to(&self.endpoints, metadata).await
+    }
+
+    /// Connects to the first reachable of these endpoints.
+    pub(super) async fn connect_to(
+        &self,
+        endpoints: &[Endpoint],
+        metadata: Vec<(String, String)>,
+    ) -> Result<Client> {
+        let begun = Instant::now();
+        loop {
+            let mut reasons = Vec::new();
+            if let Some(client) = self.try_each(endpoints, &metadata, &mut reasons).await? {
+                return Ok(client);
+            }
+            if let Some(NoQuorum(endpoint)) = reasons.iter().find_map(|reason| reason.downcast_ref()) {
+                if begun.elapsed() >= self.timeout {
+                    return Err(no_quorum(endpoint, self.timeout));
+                }
+            } else if !reasons.iter().any(is_not_listening) || begun.elapsed() >= self.limits.listener_wait {
+                let all: Vec<String> = endpoints.iter().map(Endpoint::to_string).collect();
+                let reasons: Vec<String> = reasons.iter().map(|reason| format!("{reason:#}")).collect();
+                return Err(timed_out(format!(
+                    "is a member running at {}? (see --endpoints): {}",
+                    all.join(", "),
+                    reasons.join("; ")
+                )));
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Tries each endpoint once; `reasons` gets the error of each that fails.
+    pub(super) async fn try_each(
+        &self,
+        endpoints: &[Endpoint],
+        metadata: &[(String, String)],
+        reasons: &mut Vec<anyhow::Error>,
+    ) -> Result<Option<Client>> {
+        // Each endpoint gets a share of the timeout, so that one that drops packets does not exclude the others.
+        let part = self.dial_timeout.unwrap_or(self.timeout / endpoints.len().max(1) as u32);
+        for (index, endpoint) in endpoints.iter().enumerate() {
+            let connecting = async {
+                let addresses = endpoint.addresses().await?;
+                if endpoint.tls.unwrap_or(self.prefers_tls) {
+                    let side =
+                        self.side.as_ref().ok_or_else(|| anyhow!("{endpoint} needs TLS: set --cacert"))?;
+                    tls::register(&addresses, endpoint.host(), side);
+                }
+                synod_client::Client::connect(&addresses, metadata.to_vec()).await
+            };
+            self.limits.debug(|| format!("connecting to {endpoint}"));
+            match tokio::time::timeout(part, connecting).await {
+                Ok(Ok(inner)) => {
+                    let mut endpoints = endpoints.to_vec();
+                    endpoints.rotate_left(index + 1);
+                    return Ok(Some(Client { inner, endpoints }));
+                }
+                Ok(Err(error)) if error.downcast_ref().is_some_and(CallError::is_no_quorum) => {
+                    reasons.push(NoQuorum(endpoint.to_string()).into());
+                }
+                // Another endpoint would refuse the user, too.
+                Ok(Err(error)) if error.is::<CallError>() => {
+                    let mut error = explain(error.downcast()?, "");
+                    if let Some(refusal) = error.downcast_mut::<Refusal>() {
+                        refusal.is_of_login = true;
+                    }
+                    return Err(error);
+                }
+                Ok(Err(error)) => {
+                    self.limits.debug(|| format!("{endpoint}: {error:#}"));
+                    reasons.push(error);
+                }
+                Err(_) => reasons.push(anyhow!("{endpoint} does not accept connections")),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Connects to this endpoint.
+    pub(super) async fn connect_at(&self, endpoint: &Endpoint) -> Result<Client> {
+        self.connect_to(std::slice::from_ref(endpoint), Vec::new()).await
+    }
+
+    pub(super) async fn connect(&self) -> Result<Client> {
+        self.connect_with(Vec::new()).await
+    }
+}
+
+/// The TLS settings, if any endpoint needs them.
+fn side(target: &Target, endpoints: &[Endpoint]) -> Result<Option<Arc<ClientSide>>> {
+    let wanted = target.security.is_wanted() || endpoints.iter().any(|endpoint| endpoint.tls == Some(true));
+    wanted.then(|| target.security.open()).transpose()
+}
+
+fn is_not_listening(error: &anyhow::Error) -> bool {
+    let cause = error.root_cause().downcast_ref::<std::io::Error>();
+    cause.is_some_and(|cause| cause.kind() == std::io::ErrorKind::ConnectionRefused)
+}
+
+/// The member at this endpoint cannot check a password, because it has no quorum.
+#[derive(Debug, thiserror::Error)]
+#[error("the member at {0} has no quorum")]
+struct NoQuorum(String);

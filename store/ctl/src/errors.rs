@@ -1,0 +1,90 @@
+//! The errors of requests, each with its cause and the next step.
+
+use std::time::Duration;
+
+use anyhow::anyhow;
+use synod_client::{CallError, is_no_quorum};
+
+use super::style::Style;
+
+/// A server's error response.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}{advice}")]
+pub(super) struct Refusal {
+    pub(super) message: String,
+    advice: String,
+    /// Whether the same request may succeed later, or at another member.
+    pub(super) is_transient: bool,
+    /// Whether it was the login that failed.
+    pub(super) is_of_login: bool,
+}
+
+/// The server's message, if the error is its response.
+pub(super) fn refusal(error: &anyhow::Error) -> Option<&str> {
+    error.downcast_ref::<Refusal>().map(|refusal| refusal.message.as_str())
+}
+
+/// Explains an error and the next step.
+pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
+    match error {
+        CallError::Lost(error) => anyhow!(
+            "the connection was lost ({error:#}){undecided} (is a member still running there, and is that its client port?)"
+        ),
+        CallError::Refused(words) => {
+            let next = match () {
+                // Scripts may compare what etcdctl says.
+                () if Style::get().is_etcdctl => "",
+                () if is_no_quorum(&words) => {
+                    " (the member has no quorum: a majority of members must be running and reach each other)"
+                }
+                () if words.contains("has been compacted") => " (request a later revision, or omit --rev)",
+                () if words.contains("future revision") => {
+                    " (the store has not reached that revision; is it from another cluster?)"
+                }
+                () if words.contains("lease not found") => {
+                    " (it was revoked or has expired; `synod lease list` shows the leases)"
+                }
+                () if words.contains("member not found") => " (`synod member list` shows the members)",
+                () if words.contains("user name is empty") => {
+                    " (authentication is enabled: set --user NAME, or the variables ETCDCTL_USER and ETCDCTL_PASSWORD)"
+                }
+                () if words.contains("request timed out") => undecided,
+                () if words.contains("database space exceeded") => {
+                    " (delete unneeded keys, compact, then `synod alarm disarm`; or start the members with a larger --quota-backend-bytes)"
+                }
+                () => "",
+            };
+            let (message, code) = words.split_once(" (gRPC code ").unwrap_or((&words, ""));
+            // Canceled, DeadlineExceeded and Unavailable; without a code, the stream was reset or a proxy answered.
+            let is_transient = matches!(code, "1)" | "4)" | "14)" | "")
+                || [
+                    "too many requests",
+                    "not supported for learner",
+                    "context deadline exceeded",
+                    "context canceled",
+                ]
+                .iter()
+                .any(|reason| message.contains(reason));
+            Refusal { message: message.to_owned(), advice: next.to_owned(), is_transient, is_of_login: false }
+                .into()
+        }
+    }
+}
+
+/// The cluster cannot be reached, or does not respond. Under the name etcdctl the error has etcdctl's text, which scripts
+/// look for, and the cause is logged before it.
+pub(super) fn timed_out(cause: String) -> anyhow::Error {
+    if !Style::get().is_etcdctl {
+        return anyhow!(cause);
+    }
+    eprintln!("{}", serde_json::json!({ "level": "warn", "msg": cause }));
+    anyhow!("context deadline exceeded")
+}
+
+/// The error of a request that was refused for lack of a quorum until the timeout.
+pub(crate) fn no_quorum(endpoint: &str, timeout: Duration) -> anyhow::Error {
+    timed_out(format!(
+        "the member at {endpoint} has no quorum; the request was not carried out (retried for {timeout:?}). \
+         Check that a majority of members is running and that they can reach each other"
+    ))
+}

@@ -1,0 +1,30 @@
+//! The streams that the server has reset recently (RFC 9113, 5.1, "closed").
+
+use std::collections::BTreeSet;
+
+/// Streams that a connection remembers having reset; late frames of older streams are ignored without a check.
+const RESETS_MAX: usize = 128;
+
+/// The streams that this side has reset. The peer may have sent frames for them before it knew, and these are ignored.
+/// Any other closed stream was closed by the peer, so a further frame is an error. Calls that end normally never get
+/// here, which keeps the fast path free of bookkeeping.
+#[derive(Default)]
+pub(super) struct Resets {
+    recent: BTreeSet<u32>,
+    /// The highest id that was evicted from `recent`.
+    evicted: u32,
+}
+
+impl Resets {
+    pub(super) fn insert(&mut self, id: u32) {
+        self.recent.insert(id);
+        if self.recent.len() > RESETS_MAX {
+            self.evicted = self.evicted.max(self.recent.pop_first().unwrap_or_default());
+        }
+    }
+
+    /// Whether this side may have reset the stream.
+    pub(super) fn contains(&self, id: u32) -> bool {
+        id <= self.evicted || self.recent.contains(&id)
+    }
+}

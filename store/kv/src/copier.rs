@@ -1,0 +1,98 @@
+//! Copies pairs from the arena into replies, events and snapshots, with the values that are in files.
+//!
+//! A copier either waits for the disk, or leaves a [hole](crate::holes) for each value that is not in memory.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use synod_values::{Place, Reader};
+
+use crate::arena::{Arena, Record};
+use crate::error::OpError;
+use crate::holes::{Hole, Holes};
+
+/// Copies the pairs of one buffer.
+#[derive(Debug, Default)]
+pub(crate) struct Copier {
+    reader: Reader,
+    /// Whether it waits for the disk, so that only a failure leaves a hole.
+    waits: bool,
+    holes: Vec<Hole>,
+}
+
+impl Copier {
+    /// A copier for a thread that may wait for the disk.
+    pub(crate) fn waiting(reader: Reader) -> Copier {
+        Copier { reader, waits: true, holes: Vec::new() }
+    }
+
+    /// Appends a record's whole pair.
+    #[inline]
+    pub(crate) fn put(&mut self, arena: &Arena, record: &Record<'_>, out: &mut BytesMut) {
+        match record.inline() {
+            Some(pair) => out.put_slice(pair),
+            None => self.put_stub(arena, record, out),
+        }
+    }
+
+    fn put_stub(&mut self, arena: &Arena, record: &Record<'_>, out: &mut BytesMut) {
+        let (place, start) = (arena.values.find(record.rev()), out.len());
+        out.reserve(record.pair_len());
+        record.put_before_value(out);
+        let from = out.len();
+        let value = self.value(record, &place);
+        match &value {
+            Some(value) => out.put_slice(value),
+            None => out.put_bytes(0, record.value_len()),
+        }
+        let to = out.len();
+        out.put_slice(record.after_value());
+        if value.is_none() {
+            self.holes.push(Hole { bounds: [start, from, to, out.len()], crc: record.crc(), place });
+        }
+    }
+
+    /// The value of a stub, if it can be had.
+    pub(crate) fn value(&mut self, record: &Record<'_>, place: &Place) -> Option<Bytes> {
+        let value = if self.waits { self.reader.read(place).ok() } else { self.reader.try_read(place) };
+        value.filter(|value| matches!(place, Place::Memory(_)) || record.has_value(value))
+    }
+
+    pub(crate) fn has_holes(&self) -> bool {
+        !self.holes.is_empty()
+    }
+
+    /// Fails if a value could not be read.
+    pub(crate) fn check(&self) -> Result<(), OpError> {
+        if self.has_holes() { Err(OpError::Unreadable) } else { Ok(()) }
+    }
+
+    pub(crate) fn finish(self) -> Holes {
+        Holes::new(self.holes)
+    }
+}
+
+impl Arena {
+    /// Calls `with` with a version's value, waiting for the disk if need be.
+    pub(crate) fn with_value<R>(
+        &self,
+        record: &Record<'_>,
+        with: impl FnOnce(&[u8]) -> R,
+    ) -> Result<R, OpError> {
+        if record.inline().is_some() {
+            return Ok(with(record.stored().value));
+        }
+        let value = Copier::waiting(Reader::default()).value(record, &self.values.find(record.rev()));
+        value.map(|value| with(&value)).ok_or(OpError::Unreadable)
+    }
+
+    /// Appends the record that a version has with its value, waiting for the disk as `copier` does.
+    pub(crate) fn put_whole_record(
+        &self,
+        record: &Record<'_>,
+        copier: &mut Copier,
+        out: &mut BytesMut,
+    ) -> Result<(), OpError> {
+        record.put_whole_header(out);
+        copier.put(self, record, out);
+        copier.check()
+    }
+}

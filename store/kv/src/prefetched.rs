@@ -1,0 +1,42 @@
+//! Long values that were read before a write is applied: see [`operands`](crate::operands).
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::arena::{Record, Rev};
+use crate::error::OpError;
+use crate::view::View;
+
+/// Bytes of values that are held for the compares and `ignore_value` puts of one batch; further ones are only read into
+/// the caches.
+const OPERAND_BYTES_MAX: usize = 16 << 20;
+
+/// The long values among the operands of a batch, by the revisions that wrote them.
+#[derive(Debug, Default)]
+pub(crate) struct Prefetched {
+    values: BTreeMap<Rev, Bytes>,
+    bytes: usize,
+}
+
+impl Prefetched {
+    pub(crate) const NONE: &Prefetched = &Prefetched { values: BTreeMap::new(), bytes: 0 };
+
+    pub(crate) fn hold(&mut self, rev: Rev, value: &[u8]) {
+        if self.bytes < OPERAND_BYTES_MAX {
+            self.values.entry(rev).or_insert_with(|| {
+                self.bytes += value.len();
+                // A slice would keep its whole block in memory.
+                Bytes::copy_from_slice(value)
+            });
+        }
+    }
+
+    /// A version's value; waits for the disk if it is long and was not read ahead.
+    pub(crate) fn value(&self, view: &View, record: &Record<'_>) -> Result<Bytes, OpError> {
+        match self.values.get(&record.rev()) {
+            Some(value) => Ok(value.clone()),
+            None => view.arena.with_value(record, Bytes::copy_from_slice),
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Opens the ports for clients, metrics and peers.
+
+use std::sync::Arc;
+
+use synod_front::listener::Port;
+use synod_front::tls::PlainText;
+use synod_front::values::{Address, Place};
+use synod_net::{Listener, PeerListener, TlsPort, listen, listen_unix};
+
+use crate::config::Settings;
+use crate::error::MemberError;
+
+pub(crate) fn listen_all(
+    settings: &Settings,
+    flag: &str,
+    addresses: &[Address],
+    tls: Option<&Arc<TlsPort>>,
+) -> Result<Vec<Port>, MemberError> {
+    // The same port with the other of http:// and https://.
+    let twin = |address: &Address| {
+        let place = address.to_bind(flag).ok()?;
+        let is_twin = |other: &&Address| {
+            other.scheme.is_tls() != address.scheme.is_tls()
+                && other.to_bind(flag).is_ok_and(|it| it == place)
+        };
+        addresses.iter().find(is_twin)
+    };
+    let listen = |address: &Address| {
+        let listener = listen_at(settings, flag, address)?;
+        let tls = tls.filter(|_| address.scheme.is_tls()).cloned();
+        if address.scheme.is_tls() && tls.is_none() {
+            let why = format!(
+                "{address} (--{flag}): client TLS key/cert (--cert-file, --key-file) must be provided for {} secure url",
+                if flag == "listen-metrics-urls" { "metrics" } else { "client" }
+            );
+            return Err(MemberError::Options(why));
+        }
+        let plain = if twin(address).is_some() { PlainText::Served } else { PlainText::Refused };
+        Ok(Port { listener, tls, plain })
+    };
+    // One port for both: that with TLS serves plain text as well.
+    let own = addresses.iter().filter(|address| address.scheme.is_tls() || twin(address).is_none());
+    own.map(listen).collect()
+}
+
+fn listen_at(settings: &Settings, flag: &str, address: &Address) -> Result<Listener, MemberError> {
+    let place = address.to_listen(flag).map_err(|wrong| MemberError::Options(wrong.to_string()))?;
+    let listener = match place {
+        Place::Tcp(socket) => listen(socket, settings.ports.reuse_port).map(Listener::Tcp),
+        Place::Unix(path) => listen_unix(&path).map(Listener::Unix),
+    };
+    listener.map_err(|source| MemberError::Listen { address: format!("{address} (--{flag})"), source })
+}
+
+pub(crate) fn listen_peers(settings: &Settings) -> Result<Vec<PeerListener>, MemberError> {
+    let listen = |address: &Address| {
+        let listener = listen_at(settings, "listen-peer-urls", address)?;
+        Ok(PeerListener { listener, is_tls: address.scheme.is_tls() })
+    };
+    settings.ports.peers.iter().map(listen).collect()
+}
