@@ -23,7 +23,7 @@ pub const OPERATIONS_MAX: usize = 16;
 
 /// A register operation with a known effect.
 #[derive(Clone, Copy, Debug)]
-struct Tiny {
+struct RegisterOperation {
     process: u32,
     key: u32,
     read: Option<Value>,
@@ -71,7 +71,7 @@ pub fn holds(history: &History, level: Level) -> Option<bool> {
 /// Whether the last reads of each key by each process agree, whenever they were: the published class of that name.
 pub fn last_reads_agree(history: &History) -> Option<bool> {
     let all = tiny(history)?;
-    let last = |op: &Tiny| {
+    let last = |op: &RegisterOperation| {
         all.iter()
             .rfind(|o| o.process == op.process && o.key == op.key && o.read.is_some())
             .and_then(|o| o.read)
@@ -81,7 +81,7 @@ pub fn last_reads_agree(history: &History) -> Option<bool> {
     }))
 }
 
-fn tiny(history: &History) -> Option<Vec<Tiny>> {
+fn tiny(history: &History) -> Option<Vec<RegisterOperation>> {
     let mut out = Vec::new();
     for operation in &history.operations {
         let Operation { process, key, invoked, completed, .. } = operation;
@@ -95,7 +95,7 @@ fn tiny(history: &History) -> Option<Vec<Tiny>> {
             }
             _ => return None,
         };
-        out.push(Tiny {
+        out.push(RegisterOperation {
             process: process.0,
             key: key.0,
             read,
@@ -110,7 +110,7 @@ fn tiny(history: &History) -> Option<Vec<Tiny>> {
 
 /// Decides operations of unknown outcome for the levels without real time: a write whose value was read
 /// happened, in a session of its own unless it was its process's last operation; the others did not.
-fn settled(all: &[Tiny]) -> Vec<Tiny> {
+fn settled(all: &[RegisterOperation]) -> Vec<RegisterOperation> {
     let mut happened: Vec<bool> = all.iter().map(|op| !op.optional).collect();
     loop {
         let mut changed = false;
@@ -126,7 +126,7 @@ fn settled(all: &[Tiny]) -> Vec<Tiny> {
             break;
         }
     }
-    let mut out: Vec<Tiny> =
+    let mut out: Vec<RegisterOperation> =
         all.iter().zip(&happened).filter(|(_, happened)| **happened).map(|(op, _)| *op).collect();
     for i in 0..out.len() {
         let later = out[i + 1..].iter().any(|op| op.process == out[i].process);
@@ -141,7 +141,7 @@ fn settled(all: &[Tiny]) -> Vec<Tiny> {
 /// Whether some order of the operations in `set` replays. `before(a, b)`: a must not come after b. `visible`: whose reads count.
 fn replays(
     history: &History,
-    all: &[Tiny],
+    all: &[RegisterOperation],
     set: u32,
     before: &dyn Fn(usize, usize) -> bool,
     visible: u32,
@@ -153,7 +153,7 @@ fn replays(
 }
 
 fn try_next(
-    all: &[Tiny],
+    all: &[RegisterOperation],
     rest: u32,
     before: &dyn Fn(usize, usize) -> bool,
     visible: u32,
@@ -184,25 +184,25 @@ fn try_next(
     false
 }
 
-fn everything(all: &[Tiny]) -> u32 {
+fn everything(all: &[RegisterOperation]) -> u32 {
     ((1u64 << all.len()) - 1) as u32
 }
 
-fn linearizable(history: &History, all: &[Tiny]) -> bool {
+fn linearizable(history: &History, all: &[RegisterOperation]) -> bool {
     // An operation that may be absent is not waited for: its completion is never.
     let before = |a: usize, b: usize| all[a].completed < all[b].invoked;
     replays(history, all, everything(all), &before, u32::MAX)
 }
 
-fn program_order(all: &[Tiny]) -> impl Fn(usize, usize) -> bool + '_ {
+fn program_order(all: &[RegisterOperation]) -> impl Fn(usize, usize) -> bool + '_ {
     |a, b| a < b && all[a].process == all[b].process
 }
 
-fn sequential(history: &History, all: &[Tiny]) -> bool {
+fn sequential(history: &History, all: &[RegisterOperation]) -> bool {
     replays(history, all, everything(all), &program_order(all), u32::MAX)
 }
 
-fn pipelined(history: &History, all: &[Tiny]) -> bool {
+fn pipelined(history: &History, all: &[RegisterOperation]) -> bool {
     let order = program_order(all);
     all.iter().all(|me| {
         let mine = mask(all, |op| op.process == me.process);
@@ -211,12 +211,12 @@ fn pipelined(history: &History, all: &[Tiny]) -> bool {
     })
 }
 
-fn mask(all: &[Tiny], wanted: impl Fn(&Tiny) -> bool) -> u32 {
+fn mask(all: &[RegisterOperation], wanted: impl Fn(&RegisterOperation) -> bool) -> u32 {
     all.iter().enumerate().filter(|(_, op)| wanted(op)).map(|(i, _)| 1 << i).sum()
 }
 
 /// The write that a read saw; `Ok(None)`: the initial value; `Err`: a value that was never written.
-fn source(history: &History, all: &[Tiny], read: usize) -> Result<Option<usize>, ()> {
+fn source(history: &History, all: &[RegisterOperation], read: usize) -> Result<Option<usize>, ()> {
     let value = all[read].read.ok_or(())?;
     match (0..all.len()).find(|&i| all[i].key == all[read].key && all[i].write == Some(value)) {
         Some(write) => Ok(Some(write)),
@@ -235,13 +235,13 @@ enum Visible {
 /// The smallest causal order, as the set of operations before or at each.
 struct CausalPast<'a> {
     history: &'a History,
-    all: &'a [Tiny],
+    all: &'a [RegisterOperation],
     past: Vec<u32>,
 }
 
 impl<'a> CausalPast<'a> {
     /// `None` if causality is cyclic or a value was read that was never written.
-    fn of(history: &'a History, all: &'a [Tiny]) -> Option<CausalPast<'a>> {
+    fn of(history: &'a History, all: &'a [RegisterOperation]) -> Option<CausalPast<'a>> {
         let past = closure(history, all, &program_order(all), &|_| true)?;
         Some(CausalPast { history, all, past })
     }
@@ -296,7 +296,7 @@ impl<'a> CausalPast<'a> {
 /// The transitive closure of program order and the reads-from edges into some operations; `None` where it is cyclic or a read has no source.
 fn closure(
     history: &History,
-    all: &[Tiny],
+    all: &[RegisterOperation],
     program: &dyn Fn(usize, usize) -> bool,
     counts: &dyn Fn(usize) -> bool,
 ) -> Option<Vec<u32>> {
@@ -324,7 +324,7 @@ fn closure(
 }
 
 /// The session guarantees, as `causal::session` defines them.
-fn guarantee(history: &History, all: &[Tiny], level: Level) -> bool {
+fn guarantee(history: &History, all: &[RegisterOperation], level: Level) -> bool {
     let n = all.len();
     if (0..n).any(|read| all[read].read.is_some() && source(history, all, read).is_err()) {
         return false;
@@ -398,12 +398,12 @@ fn guarantee(history: &History, all: &[Tiny], level: Level) -> bool {
 }
 
 /// After the last write of a key had completed, the processes' last reads agree, and on something that was written.
-fn eventual(history: &History, all: &[Tiny]) -> bool {
+fn eventual(history: &History, all: &[RegisterOperation]) -> bool {
     let sure = settled(all);
     if (0..sure.len()).any(|read| sure[read].read.is_some() && source(history, &sure, read).is_err()) {
         return false;
     }
-    let quiet = |r: &Tiny| {
+    let quiet = |r: &RegisterOperation| {
         r.read.is_some()
             && match history.clock {
                 Clock::Shared => {
@@ -412,7 +412,7 @@ fn eventual(history: &History, all: &[Tiny]) -> bool {
                 Clock::PerProcess => true,
             }
     };
-    let last = |op: &Tiny| {
+    let last = |op: &RegisterOperation| {
         all.iter().rfind(|o| o.process == op.process && o.key == op.key && quiet(o)).and_then(|o| o.read)
     };
     all.iter().all(|a| all.iter().all(|b| a.key != b.key || !quiet(a) || !quiet(b) || last(a) == last(b)))

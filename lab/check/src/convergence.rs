@@ -5,7 +5,8 @@
 //! without such marks it must be its process's last operation on the key. An update of unknown outcome ends at its
 //! invocation, and may take effect or not.
 
-use crate::guarantees::{evidence, quoted, who};
+use crate::evidence::{evidence, who};
+use crate::explain::words::quoted;
 use crate::history::*;
 use crate::reading::is_single_object;
 use crate::verdict::{Evidence, Exhausted, Level, Limit, Report, Verdict};

@@ -7,8 +7,9 @@
 use std::time::Duration;
 
 use crate::budget::Budget;
+use crate::evidence::without_success;
 use crate::guarantees::balances;
-use crate::history::{Call, Clock, History, Key, ModelKind, Operation, Time, Warning, WarningKind};
+use crate::history::{Call, Clock, History, Key, ModelKind, Time, Warning, WarningKind};
 use crate::html::report_of;
 use crate::linearizable::revisions::{self, Binds};
 use crate::linearizable::{self, PartVerdict};
@@ -85,17 +86,6 @@ pub(crate) fn check_with_final_reads(history: &History, marked: &[Time], budget:
     }
 }
 
-/// An unknown verdict, if nothing succeeded. Any store passes such a test, even a dead one.
-pub(crate) fn without_success(history: &History) -> Option<Verdict> {
-    if history.operations.iter().any(Operation::is_ok) || !history.watches.is_empty() {
-        return None;
-    }
-    let unanswered = reading::unanswered(history);
-    let failed = history.operations.len() - unanswered;
-    let progress = format!("no operation succeeded ({failed} failed, {unanswered} without an answer)");
-    Some(Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }))
-}
-
 /// The report on a workload that is only judged for linearizability.
 pub(crate) fn of_one_verdict(history: &History, model: &'static str, linearizable: Finding) -> Report {
     let ladder = Ladder { budget: &Budget::default(), findings: vec![linearizable] };
@@ -116,7 +106,7 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
         let since = if ladder.findings.is_empty() { begin } else { budget.watcher.now() };
         let serializable = ladder.findings.iter().find(|finding| finding.level == Level::Serializable);
         if let (Level::RepeatableRead, Some(same)) = (level, serializable) {
-            // Where there are no predicates the two forbid the same circles.
+            // Where there are no predicates the two forbid the same cycles.
             let verdict = same.verdict.clone();
             ladder.found_among(&Level::TRANSACTIONS, level, verdict, "as serializable".into(), since);
             continue;

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use crate::assessment::{Assessment, Recording, Requirement};
 use crate::budget::Budget;
+use crate::evidence::without_success;
 use crate::guarantees::{self, Guarantee};
 use crate::history::{ModelKind, is_transactional};
 use crate::html::report_of;
 use crate::transactions::{self, Judge};
 use crate::verdict::{Finding, Level, Report, Verdict};
-use crate::{convergence, explain, ladder, linearizable};
+use crate::{convergence, explain, linearizable};
 
 /// Whether a recording meets one requirement, and why not.
 ///
@@ -61,7 +62,7 @@ impl Ruling {
             operations: Vec::new(),
             report: None,
         };
-        let Some(verdict) = ladder::without_success(history).or(verdict) else {
+        let Some(verdict) = without_success(history).or(verdict) else {
             return Ruling {
                 sentence: format!("{title} does not apply to {}", recording.read_as()),
                 ..ruling
@@ -90,7 +91,7 @@ impl Ruling {
                     }
                     _ => {
                         ruling.sentence = format!("violates {title}: {}", evidence.reason);
-                        guarantees::describe(history, title, evidence)
+                        guarantees::finding::describe(history, title, evidence)
                     }
                 };
                 // The first line repeats the sentence.

@@ -26,7 +26,7 @@ pub enum Level {
     /// Transactions: one order in which each read returns the last write before it (Adya's PL-3: no G0, G1 or G2).
     Serializable,
     /// Transactions: each reads from a snapshot of what had been committed, and of two that write one item one sees the
-    /// other (Cerone and Gotsman 2016, without sessions: in each circle of dependencies two anti-dependencies are neighbours).
+    /// other (Cerone and Gotsman 2016, without sessions: in each cycle of dependencies two anti-dependencies are neighbours).
     SnapshotIsolation,
     /// Transactions: no cycle of dependencies on items (Adya's PL-2.99: no G0, G1 or G2-item). Without predicates this is
     /// what makes a history serializable as well, so the two have the same verdict; write skew breaks both.
@@ -42,7 +42,7 @@ pub enum Level {
     /// Transactions: a transaction that sees one write of another sees all of them, and reads an item once
     /// (Cerone, Bernardi and Gotsman 2015, axioms INT and EXT).
     ReadAtomic,
-    /// Transactions: what is read was committed and final, and no circle of reads and overwrites forms (Adya's PL-2: no G0
+    /// Transactions: what is read was committed and final, and no cycle of reads and overwrites forms (Adya's PL-2: no G0
     /// or G1). An item may be read twice with two answers.
     ReadCommitted,
     /// Pipelined memory: each process sees every other process's writes in that one's order.

@@ -450,7 +450,7 @@ type Deletion = (Key, i64, Time);
 
 /// How a key can have been removed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum RemovalCause {
     /// Only this lease put it, so only its end removes it.
     HangsOn(i64),
     /// Another request put or removed it, too.
@@ -460,15 +460,15 @@ enum Fate {
 /// For each lease the first deletion, seen by a watch, of a key that hung on it and that no request can have deleted. One pass over the
 /// history for all leases together: a long life has as many leases as it has days and more.
 fn unexplained_deletions(history: &History) -> HashMap<i64, Deletion> {
-    let mut fates: HashMap<Key, Fate> = HashMap::new();
+    let mut fates: HashMap<Key, RemovalCause> = HashMap::new();
     let mut deletions: HashMap<i64, Deletion> = HashMap::new();
     for operation in history.operations.iter().filter(|operation| operation.outcome != Outcome::Failed) {
         let Call::Etcd(request) = &operation.call else { continue };
         let mut touch = |key: Key, lease: i64| {
-            let fate = if lease == 0 { Fate::Open } else { Fate::HangsOn(lease) };
+            let fate = if lease == 0 { RemovalCause::Open } else { RemovalCause::HangsOn(lease) };
             let known = fates.entry(key).or_insert(fate);
             if *known != fate {
-                *known = Fate::Open;
+                *known = RemovalCause::Open;
             }
         };
         match &**request {
@@ -490,7 +490,7 @@ fn unexplained_deletions(history: &History) -> HashMap<i64, Deletion> {
     }
     for response in history.watches.iter().flat_map(|stream| &stream.responses) {
         for event in response.events.iter().filter(|event| event.change == Change::Delete) {
-            let Some(Fate::HangsOn(lease)) = fates.get(&event.key) else { continue };
+            let Some(RemovalCause::HangsOn(lease)) = fates.get(&event.key) else { continue };
             let earliest = deletions.entry(*lease).or_insert((event.key, event.revision, response.time));
             if response.time < earliest.2 {
                 *earliest = (event.key, event.revision, response.time);

@@ -172,7 +172,7 @@ impl Readers {
     }
 }
 
-/// Every operation of the view after its predecessors, or `None` where they go round in a circle (then `order` holds
+/// Every operation of the view after its predecessors, or `None` where they go round in a cycle (then `order` holds
 /// those that could be placed). Kahn's algorithm; operations whose turn comes at once are taken session by session in turn.
 pub fn topological(
     reads_from: &ReadsFrom,

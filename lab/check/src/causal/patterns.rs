@@ -111,7 +111,7 @@ fn write_co_read(analysis: &Analysis, clocks: &Clocks, found: Overwritten) -> Ba
             let to_newer = shortest(reads_from, clocks, source, newer);
             steps.extend(to_newer);
             steps.extend(shortest(reads_from, clocks, newer, read));
-            // Closing the circle: the read comes before the newer write, because it did not see it.
+            // Closing the cycle: the read comes before the newer write, because it did not see it.
             steps.push(Step { before: read, after: newer, why: Why::Overwrites });
             let mut out =
                 BadPattern::of("WriteCORead: a newer write causally precedes a read of an older one", steps);
@@ -215,7 +215,7 @@ pub(crate) fn convergence(analysis: &Analysis) -> Option<BadPattern> {
     Some(out)
 }
 
-/// Two or three conflict edges joined by causality into a circle, if a short search finds them.
+/// Two or three conflict edges joined by causality into a cycle, if a short search finds them.
 fn short_cycle(analysis: &Analysis, clocks: &Clocks, conflict: &Extra, placed: &[Op]) -> Option<Vec<Op>> {
     const EDGES_COMPARED_MAX: usize = 4096;
     let reads_from = analysis.reads_from;

@@ -24,14 +24,14 @@ use crate::reads_from::{Op, ReadsFrom, Source};
 use crate::verdict::{Level, Why};
 
 /// What one process has seen so far of each session, and when.
-struct Eyes<'a> {
+struct ProcessView<'a> {
     reads_from: &'a ReadsFrom,
     session: usize,
     /// For each session: (own position, how long a prefix of it was seen from there on), ascending in both.
     seen: Vec<Vec<(u32, u32)>>,
 }
 
-impl Eyes<'_> {
+impl ProcessView<'_> {
     fn reset(&mut self, session: usize) {
         self.session = session;
         self.seen.iter_mut().for_each(Vec::clear);
@@ -97,7 +97,7 @@ pub(super) fn guarantees(analysis: &Analysis) -> Guarantees {
     if let Err(placed) = &analysis.causal {
         out.insert(Level::WritesFollowReads, cyclic_causality(reads_from, placed));
     }
-    let mut eyes = Eyes { reads_from, session: 0, seen: vec![Vec::new(); reads_from.sessions()] };
+    let mut eyes = ProcessView { reads_from, session: 0, seen: vec![Vec::new(); reads_from.sessions()] };
     let mut memory = Memory {
         read_at: vec![NEVER; reads_from.len()],
         last_read: vec![NEVER; reads_from.keys()],
@@ -138,7 +138,7 @@ impl Memory {
     }
 }
 
-fn own_writes(analysis: &Analysis, eyes: &Eyes, read: Op, out: &mut Guarantees) {
+fn own_writes(analysis: &Analysis, eyes: &ProcessView, read: Op, out: &mut Guarantees) {
     let reads_from = analysis.reads_from;
     if out.contains_key(&Level::ReadYourWrites) {
         return;
@@ -159,7 +159,7 @@ fn own_writes(analysis: &Analysis, eyes: &Eyes, read: Op, out: &mut Guarantees) 
     }
 }
 
-fn others_writes(analysis: &Analysis, eyes: &Eyes, memory: &Memory, read: Op, out: &mut Guarantees) {
+fn others_writes(analysis: &Analysis, eyes: &ProcessView, memory: &Memory, read: Op, out: &mut Guarantees) {
     let reads_from = analysis.reads_from;
     if out.contains_key(&Level::MonotonicWrites) {
         return;
@@ -189,7 +189,7 @@ fn others_writes(analysis: &Analysis, eyes: &Eyes, memory: &Memory, read: Op, ou
     }
 }
 
-fn own_reads(analysis: &Analysis, eyes: &Eyes, memory: &mut Memory, read: Op, out: &mut Guarantees) {
+fn own_reads(analysis: &Analysis, eyes: &ProcessView, memory: &mut Memory, read: Op, out: &mut Guarantees) {
     let reads_from = analysis.reads_from;
     let key = reads_from.key(read) as usize;
     let source = reads_from.source_write(read);
@@ -236,7 +236,7 @@ fn own_reads(analysis: &Analysis, eyes: &Eyes, memory: &mut Memory, read: Op, ou
     memory.last_read[key] = read;
 }
 
-fn by_causality(analysis: &Analysis, eyes: &Eyes, read: Op, out: &mut Guarantees) {
+fn by_causality(analysis: &Analysis, eyes: &ProcessView, read: Op, out: &mut Guarantees) {
     let reads_from = analysis.reads_from;
     let Ok((clocks, _)) = &analysis.causal else { return };
     if out.contains_key(&Level::WritesFollowReads) {

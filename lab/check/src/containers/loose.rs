@@ -9,7 +9,7 @@
 use std::cmp::Reverse;
 
 use super::element::{Element, Elements};
-use super::tops::{NONE, Tops};
+use super::tops::{MaxTree, NONE};
 use crate::history::{History, ModelKind, Time};
 
 /// An element that came out, or a take that found nothing, which elements still inside would contradict.
@@ -46,7 +46,7 @@ pub(super) fn deal(history: &History, all: &Elements) -> Option<Elements> {
         .map(|at| (if stack { all.elements[at].goes.0 } else { -rank[at] }, at))
         .collect();
     kept.sort_unstable();
-    let mut calls = Tops::of(std::iter::repeat_n(NONE, passing.len()));
+    let mut calls = MaxTree::of(std::iter::repeat_n(NONE, passing.len()));
     let mut next = 0;
     let mut deadlines: Vec<(Time, usize)> = Vec::new();
     for (place, at) in kept {

@@ -11,7 +11,7 @@
 use super::checked::{Checked, impossible};
 use super::cover::{Cover, chain_of};
 use super::element::{Element, Elements, not_empty};
-use super::tops::{NONE, Tops};
+use super::tops::{MaxTree, NONE};
 use crate::explain::words;
 use crate::history::{History, Time};
 
@@ -62,13 +62,13 @@ enum Step {
 struct Stretches<'a> {
     elements: &'a [&'a Element],
     /// When the next push had begun (negative), of those that were not yet early enough to be the first.
-    pushes: Tops,
+    pushes: MaxTree,
     /// When the pop was over, of those that were not yet late enough to be the last.
-    pops: Tops,
+    pops: MaxTree,
     /// When the pop was called.
-    calls: Tops,
+    calls: MaxTree,
     /// 0 where an element can stand below all others of its stretch.
-    below: Tops,
+    below: MaxTree,
     early: Vec<bool>,
     late: Vec<bool>,
     time: Covered,
@@ -80,10 +80,10 @@ impl<'a> Stretches<'a> {
         let count = elements.len();
         Stretches {
             elements,
-            pushes: Tops::of(elements.iter().map(|element| -element.goes.0)),
-            pops: Tops::of(elements.iter().map(|element| element.comes.1)),
-            calls: Tops::of(elements.iter().map(|element| element.comes.0)),
-            below: Tops::of(std::iter::repeat_n(NONE, count)),
+            pushes: MaxTree::of(elements.iter().map(|element| -element.goes.0)),
+            pops: MaxTree::of(elements.iter().map(|element| element.comes.1)),
+            calls: MaxTree::of(elements.iter().map(|element| element.comes.0)),
+            below: MaxTree::of(std::iter::repeat_n(NONE, count)),
             early: vec![false; count],
             late: vec![false; count],
             time,
@@ -282,7 +282,7 @@ fn out_of_turn<'a>(within: &[&'a Element]) -> Option<(&'a Element, &'a Element)>
     let mut by_call: Vec<&Element> = within.to_vec();
     by_call.sort_by_key(|element| element.goes.0);
     // When the pops were called, of those that were in before, by when they were out.
-    let mut calls = Tops::of(std::iter::repeat_n(NONE, within.len()));
+    let mut calls = MaxTree::of(std::iter::repeat_n(NONE, within.len()));
     let mut next = 0;
     by_call.into_iter().find_map(|above| {
         while let Some(below) = within.get(next).filter(|below| below.goes.1 < above.goes.0) {

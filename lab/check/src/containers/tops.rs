@@ -1,7 +1,7 @@
 //! A tree for the maximum of a range, and the first number in it above a limit, with updates.
 
 /// The numbers, as the leaves of a tree whose inner nodes have the greatest below them.
-pub(super) struct Tops {
+pub(super) struct MaxTree {
     size: usize,
     tree: Vec<i64>,
 }
@@ -9,9 +9,9 @@ pub(super) struct Tops {
 /// Not there.
 pub(super) const NONE: i64 = i64::MIN;
 
-impl Tops {
+impl MaxTree {
     /// These numbers.
-    pub(super) fn of(numbers: impl ExactSizeIterator<Item = i64>) -> Tops {
+    pub(super) fn of(numbers: impl ExactSizeIterator<Item = i64>) -> MaxTree {
         let size = numbers.len().next_power_of_two();
         let mut tree = vec![NONE; 2 * size];
         for (i, number) in numbers.enumerate() {
@@ -20,7 +20,7 @@ impl Tops {
         for node in (1..size).rev() {
             tree[node] = tree[2 * node].max(tree[2 * node + 1]);
         }
-        Tops { size, tree }
+        MaxTree { size, tree }
     }
 
     /// Changes one.

@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 use super::shrink::{CounterExample, replay};
 use super::{Checker, Operations};
 use crate::history::{NEVER, Time};
-use crate::html::{self, Bar, BarKind, Page, Shown};
+use crate::html::{self, Bar, BarKind, Page, ShownOperations};
 use crate::model::Model;
 use crate::verdict::Exhausted;
 
@@ -104,7 +104,7 @@ impl<M: Model> Report<'_, M> {
     pub fn page(&self, name: &str) -> String {
         let cited = self.counter_example.iter().flat_map(|example| &example.operations);
         let cited: Vec<u32> = cited.map(|&i| i as u32).collect();
-        let shown = Shown::new(self.operations.len(), &cited);
+        let shown = ShownOperations::new(self.operations.len(), &cited);
         let mut processes: Vec<u64> = self.operations.iter().map(|operation| operation.process).collect();
         processes.sort_unstable();
         processes.dedup();
@@ -146,7 +146,7 @@ impl<M: Model> Report<'_, M> {
         html::render(&page, json!({ "shared": true, "warnings": [] }))
     }
 
-    fn finding(&self, shown: &Shown, cited: &[u32]) -> Json {
+    fn finding(&self, shown: &ShownOperations, cited: &[u32]) -> Json {
         let verdict = self.linearizable().map_or("unknown", |holds| if holds { "holds" } else { "violated" });
         let order: Vec<u32> = self.order().into_iter().map(|i| i as u32).collect();
         json!({

@@ -7,7 +7,7 @@
 
 use smallvec::{SmallVec, smallvec};
 
-use super::sentence::Description;
+use super::description::Description;
 use super::words;
 use crate::history::{Call, History, Operation, Outcome, Reply, Value};
 use crate::verdict::{Edge, Why};

@@ -4,25 +4,10 @@
 //! is wrong. [`describe`] decides that with all operations of the key, so that the sentence is true of the whole
 //! history. Where no pattern fits, the sentence lists the operations and accuses none.
 
+use super::description::Description;
 use super::{register, set, words};
 use crate::history::{Call, History, ModelKind, Operation, Reply, Value};
-use crate::verdict::{Edge, Evidence};
-
-/// A described violation, with the operations that prove it and the steps from one to the next.
-pub(crate) struct Description {
-    pub(super) sentence: String,
-    operations: Vec<u32>,
-    cycle: Vec<Edge>,
-}
-
-impl Description {
-    pub(super) fn new(sentence: String, operations: impl IntoIterator<Item = u32>, cycle: Vec<Edge>) -> Self {
-        let mut operations: Vec<u32> = operations.into_iter().collect();
-        operations.sort_unstable();
-        operations.dedup();
-        Description { sentence, operations, cycle }
-    }
-}
+use crate::verdict::Evidence;
 
 /// Finds the wrong operation among `suspects`, given all operations `part` of their key. `None` if no known
 /// pattern fits.

@@ -5,7 +5,7 @@
 
 use hashbrown::{HashMap, HashSet};
 
-use super::sentence::Description;
+use super::description::Description;
 use super::words;
 use crate::history::{Call, History, Operation, Outcome, Reply, Value};
 use crate::verdict::{Edge, Why};

@@ -8,7 +8,7 @@ use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
 use super::function::{Function, Mapping};
 use super::logs;
-use super::said::Said;
+use super::raw::{RawValue, key_name};
 use super::survey::Survey;
 use crate::builder::Builder;
 use crate::history::*;
@@ -34,7 +34,7 @@ fn of_form(
                 _ => return Err(access.expected(WHAT)),
             };
             let key = builder.key(datum(key));
-            let mut whole = |form: &Form<'_>| Said::of(builder, form, text).into_value(builder);
+            let mut whole = |form: &Form<'_>| RawValue::of(builder, form, text).into_value(builder);
             let kind = match (name, value) {
                 (Some("r" | "read"), None) => AccessKind::Read(None),
                 (Some("r" | "read"), Some(value)) => match &value.kind {
@@ -73,54 +73,44 @@ pub(super) fn value_of(
     function: Function,
     value: &Form<'_>,
     text: &str,
-) -> Result<Said, Malformed> {
+) -> Result<RawValue, Malformed> {
     if value.kind == Kind::Nil {
-        return Ok(Said::One(Value::NIL));
+        return Ok(RawValue::One(Value::NIL));
     }
     match function {
         Function::Send | Function::Dequeue | Function::Txn
             if function == Function::Send || logs::is_steps(value) =>
         {
             survey.log = true;
-            Ok(Said::Steps(logs::steps(builder, value, text)?))
+            Ok(RawValue::Steps(logs::steps(builder, value, text)?))
         }
-        Function::Txn => Ok(Said::Accesses(of_form(builder, survey, mapping, value, text)?)),
+        Function::Txn => Ok(RawValue::Accesses(of_form(builder, survey, mapping, value, text)?)),
         Function::Transfer => {
             let what = "{from, to, amount} for transfer";
             let part = |name: &str| value.get(name).ok_or_else(|| value.expected(what));
             let amount = part("amount")?.int().ok_or_else(|| value.expected("a whole number as amount"))?;
             let (from, to) = (key_name(datum(part("from")?)), key_name(datum(part("to")?)));
             let transfer = Transfer { from: builder.key(from), to: builder.key(to), amount };
-            Ok(Said::Transfer(Box::new(transfer)))
+            Ok(RawValue::Transfer(Box::new(transfer)))
         }
         // Two at the least, wherever the key may be.
         Function::Cas if value.seq().is_none_or(|parts| parts.len() != 2) => {
             Err(value.expected("two values [expected new] for cas"))
         }
-        _ => Ok(Said::of(builder, value, text)),
-    }
-}
-
-/// The name of an account or a log. These are also keys of maps, which JSON can only write as strings, so `"7"` is 7.
-pub(super) fn key_name(name: Datum) -> Datum {
-    match &name {
-        Datum::Text(text) => {
-            text.parse().ok().filter(|number: &i64| number.to_string() == **text).map_or(name, Datum::Int)
-        }
-        _ => name,
+        _ => Ok(RawValue::of(builder, value, text)),
     }
 }
 
 /// Accesses out of a value that was kept as it was said.
-pub(super) fn of_said(builder: &mut Builder, said: Said) -> Result<Box<[Access]>, Expected> {
-    let Said::List(list) = said else { return Err(WHAT.into()) };
-    let one = |access: Said| {
-        let parts: Vec<Said> = match access {
-            Said::Values(parts) => parts.iter().map(|part| Said::One(*part)).collect(),
-            Said::List(parts) => parts.into_vec(),
+pub(super) fn of_raw(builder: &mut Builder, raw: RawValue) -> Result<Box<[Access]>, Expected> {
+    let RawValue::List(list) = raw else { return Err(WHAT.into()) };
+    let one = |access: RawValue| {
+        let parts: Vec<RawValue> = match access {
+            RawValue::Values(parts) => parts.iter().map(|part| RawValue::One(*part)).collect(),
+            RawValue::List(parts) => parts.into_vec(),
             _ => return Err(WHAT.to_string()),
         };
-        let Ok([Said::One(f), Said::One(key), value]) = <[Said; 3]>::try_from(parts) else {
+        let Ok([RawValue::One(f), RawValue::One(key), value]) = <[RawValue; 3]>::try_from(parts) else {
             return Err(WHAT.to_string());
         };
         let f = builder.history_mut().value(f).to_string();
@@ -143,8 +133,8 @@ pub(super) fn as_values(builder: &mut Builder, accesses: &mut [Access]) {
     for access in accesses {
         if let AccessKind::ReadList(Some(members)) = &mut access.kind {
             let list = match &members[..] {
-                [one, other] => Said::Pair(*one, *other),
-                _ => Said::Values(std::mem::take(members)),
+                [one, other] => RawValue::Pair(*one, *other),
+                _ => RawValue::Values(std::mem::take(members)),
             };
             access.kind = AccessKind::Read(Some(list.into_value(builder)));
         }

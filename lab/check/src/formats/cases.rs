@@ -9,17 +9,17 @@ use std::io::BufRead;
 use super::error::{ImportError, Place};
 use super::form::{Notation, datum, parse};
 use super::lines::{self, Lines};
-use super::options::{Format, How};
+use super::options::{Format, ReadPlan};
 use super::split::{Piece, Splitter};
-use crate::assessment::Recording;
 use crate::builder::Builder;
 use crate::history::ModelKind;
+use crate::recording::Recording;
 
 /// Reads the histories of an input one by one.
 pub(super) fn read(
     input: impl BufRead,
     name: &str,
-    how: &How<'_>,
+    how: &ReadPlan<'_>,
     sink: &mut dyn FnMut(Recording),
 ) -> Result<(), ImportError> {
     let format = Format::Cases.name();
@@ -35,7 +35,7 @@ pub(super) fn read(
     Ok(())
 }
 
-fn case(piece: &Piece<'_>, file: &str, how: &How<'_>) -> Result<Recording, ImportError> {
+fn case(piece: &Piece<'_>, file: &str, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
     let fail = |malformed| piece.error(how.format, malformed);
     let form = parse(piece.text, Notation::Json).map_err(fail)?;
     let name = match (form.get_some("name"), form.get_some("id")) {

@@ -12,9 +12,9 @@ use super::form::{Form, Malformed, Notation, datum, parse};
 use super::initial;
 use super::options::{Format, Options};
 use super::split::Splitter;
-use crate::assessment::{Recording, Workload};
 use crate::builder::Builder;
 use crate::history::*;
+use crate::recording::{Recording, Workload};
 
 /// Reads the histories of an input one by one. Sessions alone, without the object around them, make one history.
 pub(super) fn read(

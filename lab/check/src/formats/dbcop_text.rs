@@ -10,8 +10,8 @@ use super::dbcop::Sessions;
 use super::encoding::NOT_UTF8;
 use super::error::{ImportError, Place};
 use super::options::{Format, OPERATIONS_MAX, Options};
-use crate::assessment::Recording;
 use crate::history::{Access, Datum};
+use crate::recording::Recording;
 
 /// Whether an input begins as such a text does.
 pub(super) fn is(head: &[u8]) -> bool {

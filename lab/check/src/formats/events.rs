@@ -14,21 +14,21 @@ use super::error::{ImportError, Place};
 use super::fields::{EVENT, Fields};
 use super::form::{Form, Malformed, Notation, datum};
 use super::function::{Function, Mapping};
-use super::options::{Format, How, OPERATIONS_MAX};
+use super::options::{Format, OPERATIONS_MAX, ReadPlan};
 use super::pipeline::for_each_form;
-use super::said::Said;
+use super::raw::RawValue;
 use super::script::{Event, Kind, Script};
 use super::times::Times;
-use crate::assessment::Recording;
 use crate::builder::Builder;
 use crate::history::*;
+use crate::recording::Recording;
 
 /// Reads a whole input as one history.
 pub(super) fn read(
     input: impl BufRead,
     notation: Notation,
     name: &str,
-    how: &How<'_>,
+    how: &ReadPlan<'_>,
 ) -> Result<Recording, ImportError> {
     let format = match notation {
         Notation::Edn => Format::Edn.name(),
@@ -98,10 +98,10 @@ impl<'a> Events<'a> {
         if value.is_none() && map.get_some("f").is_none() {
             return Err(map.expected("an operation with f or value"));
         }
-        let said = match value {
+        let raw = match value {
             // What became of the others says the type alone; their values may be anything, also an error.
-            _ if matches!(kind, Kind::Fail | Kind::Info) && self.script.has_calls() => Said::Nothing,
-            None => Said::Nothing,
+            _ if matches!(kind, Kind::Fail | Kind::Info) && self.script.has_calls() => RawValue::Nothing,
+            None => RawValue::Nothing,
             Some(value) => accesses::value_of(
                 &mut self.script.builder,
                 &mut self.script.survey,
@@ -124,7 +124,7 @@ impl<'a> Events<'a> {
         let is_final = kind == Kind::Invoke
             && function == Function::Read
             && map.get("final?").and_then(Form::bool) == Some(true);
-        let event = Event { process, kind, function, key, said, time, id, line, is_final };
+        let event = Event { process, kind, function, key, raw, time, id, line, is_final };
         self.script.push(event).map_err(|expected| map.expected(expected))
     }
 }

@@ -141,9 +141,9 @@ impl Known {
         if HARMLESS.contains(&name) {
             return None;
         }
-        let said = self.meant.iter().find(|(written, _)| *written == lower).map(|(_, meant)| *meant);
-        let said = said.filter(|meant| self.names.contains(meant));
-        said.or_else(|| {
+        let raw = self.meant.iter().find(|(written, _)| *written == lower).map(|(_, meant)| *meant);
+        let raw = raw.filter(|meant| self.names.contains(meant));
+        raw.or_else(|| {
             let close = |known: &&&str| {
                 let errors = if known.len() < 4 {
                     0

@@ -15,12 +15,12 @@ use super::encoding::NOT_UTF8;
 use super::error::{ImportError, Place};
 use super::form::{Notation, parse_first};
 use super::function::{Function, Mapping};
-use super::options::{Format, How, OPERATIONS_MAX};
-use super::said::Said;
+use super::options::{Format, OPERATIONS_MAX, ReadPlan};
+use super::raw::RawValue;
 use super::script::{Event, Kind, Script};
-use crate::assessment::Recording;
 use crate::builder::Builder;
 use crate::history::*;
+use crate::recording::Recording;
 
 const NAME: &str = "jepsen-log";
 
@@ -28,7 +28,11 @@ const NAME: &str = "jepsen-log";
 const LINE_BYTES_MAX: u64 = 64 << 20;
 
 /// Reads a whole log as one history.
-pub(super) fn read(mut input: impl BufRead, name: &str, how: &How<'_>) -> Result<Recording, ImportError> {
+pub(super) fn read(
+    mut input: impl BufRead,
+    name: &str,
+    how: &ReadPlan<'_>,
+) -> Result<Recording, ImportError> {
     debug_assert_eq!(NAME, Format::JepsenLog.name());
     let mut script = Script::new(Builder::new(name, NAME, ModelKind::Register));
     let mut line = Vec::new();
@@ -180,13 +184,13 @@ fn event(
     if function == Function::Ignore {
         return Ok(());
     }
-    let said = match kind {
+    let raw = match kind {
         // What was wrong stands where the value was.
-        Kind::Fail | Kind::Info => Said::Nothing,
+        Kind::Fail | Kind::Info => RawValue::Nothing,
         Kind::Invoke | Kind::Ok => {
             let value = cells.value(text);
             if value.is_empty() {
-                Said::Nothing
+                RawValue::Nothing
             } else {
                 let wrong = |malformed: super::form::Malformed| {
                     fail(cells.value + malformed.at as usize, &malformed.expected)
@@ -199,7 +203,7 @@ fn event(
     };
     let process = Some(process);
     let event =
-        Event { process, kind, function, key: None, said, time: None, id: None, line, is_final: false };
+        Event { process, kind, function, key: None, raw, time: None, id: None, line, is_final: false };
     script.push(event).map_err(|expected| fail(0, expected))
 }
 

@@ -16,19 +16,19 @@ use super::error::{Expected, ImportError, Place};
 use super::fields::{self, Fields};
 use super::form::{Form, Malformed, Notation, datum};
 use super::function::{Function, Mapping};
-use super::options::{Format, How, OPERATIONS_MAX};
+use super::options::{Format, OPERATIONS_MAX, ReadPlan};
 use super::pipeline::for_each_form;
+use super::raw::RawValue;
 use super::reading::{Reading, only_key};
-use super::said::Said;
 use super::survey::{Stage, Survey};
 use super::times::{self, Times};
 use super::{accesses, drains, etcd_lines};
-use crate::assessment::Recording;
 use crate::builder::Builder;
 use crate::history::*;
+use crate::recording::Recording;
 
 /// Reads a whole input as one history.
-pub(super) fn read(input: impl BufRead, name: &str, how: &How<'_>) -> Result<Recording, ImportError> {
+pub(super) fn read(input: impl BufRead, name: &str, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
     let format = Format::Synod.name();
     let mut lines = Lines::new(Builder::new(name, format, ModelKind::Register), how.mapping);
     let mut count = 0usize;
@@ -66,7 +66,7 @@ struct OperationLine {
     process: Process,
     function: Function,
     key: Option<Key>,
-    said: Said,
+    raw: RawValue,
     result: Answer,
     end: End,
     invoked: Time,
@@ -222,8 +222,8 @@ impl<'a> Lines<'a> {
             }
             function => function,
         };
-        let said = match map.get("value") {
-            None => Said::Nothing,
+        let raw = match map.get("value") {
+            None => RawValue::Nothing,
             Some(value) => {
                 accesses::value_of(&mut self.builder, &mut self.survey, self.mapping, function, value, text)?
             }
@@ -242,7 +242,7 @@ impl<'a> Lines<'a> {
                 | Function::Txn
                 | Function::Send
         );
-        if said == Said::Nothing && needs {
+        if raw == RawValue::Nothing && needs {
             return Err(map.expected(format!("a value for {}", function.name())));
         }
         let result = match map.get_some("result").map(|result| (result, result.bool(), result.int())) {
@@ -258,9 +258,9 @@ impl<'a> Lines<'a> {
             None => None,
         };
         if end == End::Ok {
-            self.survey.see(self.builder.history_mut(), Stage::Alone, function, &said);
+            self.survey.see(self.builder.history_mut(), Stage::Alone, function, &raw);
         } else {
-            self.survey.see(self.builder.history_mut(), Stage::Called, function, &Said::Nothing);
+            self.survey.see(self.builder.history_mut(), Stage::Called, function, &RawValue::Nothing);
         }
         if self.pieces.last().is_none_or(|piece| piece.len() == PIECE_LINES) {
             self.pieces.push(Vec::with_capacity(if self.pieces.is_empty() { 16 } else { PIECE_LINES }));
@@ -270,7 +270,7 @@ impl<'a> Lines<'a> {
                 process,
                 function,
                 key,
-                said,
+                raw,
                 result,
                 end,
                 invoked,
@@ -283,7 +283,7 @@ impl<'a> Lines<'a> {
     }
 
     /// The history.
-    pub(super) fn finish(mut self, how: &How<'_>) -> Result<Recording, ImportError> {
+    pub(super) fn finish(mut self, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
         if let Some(initial) = how.options.initial.as_ref().or(self.initial.as_ref()) {
             let initial = self.builder.value(initial.clone());
             self.builder.history_mut().initial = initial;
@@ -317,16 +317,16 @@ impl<'a> Lines<'a> {
 
 /// One operation in the reading that fits all.
 fn play(builder: &mut Builder, reading: &mut Reading, line: OperationLine) -> Result<(), Expected> {
-    let OperationLine { process, function, key, said, result, end, invoked, completed, id, line } = line;
-    let (asked, said) = match (function.asks(), end) {
-        (_, End::Ok) if matches!(function, Function::Txn | Function::Send) => (said.clone(), said),
-        (true, End::Ok) => (Said::Nothing, said),
-        (true, _) => (Said::Nothing, Said::Nothing),
-        _ => (said, Said::Nothing),
+    let OperationLine { process, function, key, raw, result, end, invoked, completed, id, line } = line;
+    let (asked, raw) = match (function.asks(), end) {
+        (_, End::Ok) if matches!(function, Function::Txn | Function::Send) => (raw.clone(), raw),
+        (true, End::Ok) => (RawValue::Nothing, raw),
+        (true, _) => (RawValue::Nothing, RawValue::Nothing),
+        _ => (raw, RawValue::Nothing),
     };
     let (key, mut call) = reading.call(builder, function, key, asked)?;
     if function == Function::Drain && end == End::Ok {
-        let taken = reading.drained(builder, said)?;
+        let taken = reading.drained(builder, raw)?;
         let id = builder.id(id);
         for &value in taken.iter().chain([&Value::NIL]) {
             let (call, outcome) = (call.clone(), Outcome::Ok(Reply::Value(value)));
@@ -339,7 +339,7 @@ fn play(builder: &mut Builder, reading: &mut Reading, line: OperationLine) -> Re
         End::Info => Outcome::Unknown,
         End::Ok => Outcome::Ok(match result {
             Answer::None => {
-                let (better, reply) = reading.reply(builder, function, &call, said)?;
+                let (better, reply) = reading.reply(builder, function, &call, raw)?;
                 call = better.unwrap_or(call);
                 reply
             }

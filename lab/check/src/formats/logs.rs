@@ -4,28 +4,16 @@
 //! invoked with `[[:poll]]` and completes with `[[:poll {key [[offset message] ..]}]]`. A transaction has several such
 //! steps. `assign` and `subscribe` list the keys that the process polls from then on.
 
-use super::accesses::key_name;
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
 use super::function::Function;
-use super::said::Said;
+use super::raw::{RawValue, Step, key_name};
 use crate::builder::Builder;
 use crate::guarantees::log::{Assignment, Log};
 use crate::history::*;
 
 const EXPECTED: &str =
     "steps of a log: [[send key [offset message]]] or [[poll {key [[offset message] ..]}]]";
-
-/// One step of an operation on a log.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) enum Step {
-    /// The value is the message in an invocation, and `[offset message]` in a completion.
-    Send(Key, Said),
-    /// The `(offset, message)` pairs that a poll returned for one key.
-    Poll(Key, Box<[(i64, Value)]>),
-    /// A poll without a result. Some versions of Maelstrom record completed polls like this, too.
-    BarePoll,
-}
 
 /// Whether a value is a list of sends and polls.
 pub(super) fn is_steps(value: &Form<'_>) -> bool {
@@ -40,7 +28,7 @@ pub(super) fn steps(builder: &mut Builder, value: &Form<'_>, text: &str) -> Resu
         let (name, rest) = step.seq().and_then(<[_]>::split_first).ok_or_else(|| step.expected(EXPECTED))?;
         match (name.name(), rest) {
             (Some("send"), [key, value]) => {
-                steps.push(Step::Send(builder.key(key_name(datum(key))), Said::of(builder, value, text)));
+                steps.push(Step::Send(builder.key(key_name(datum(key))), RawValue::of(builder, value, text)));
             }
             (Some("poll"), [] | [Form { kind: Kind::Nil, .. }]) => steps.push(Step::BarePoll),
             (Some("poll"), [polled]) => {
@@ -65,7 +53,7 @@ fn polled_records(
     }
     let record = |record: &Form<'_>| match record.seq() {
         Some([offset, message]) if let Some(offset) = offset.int() => {
-            Ok((offset, Said::of(builder, message, text).into_value(builder)))
+            Ok((offset, RawValue::of(builder, message, text).into_value(builder)))
         }
         _ => Err(record.expected("a record [offset message] with an integer offset")),
     };
@@ -73,18 +61,18 @@ fn polled_records(
 }
 
 /// The invocation of an operation. An assignment is a list of reads without a result until [`take_assignments`].
-pub(super) fn call(builder: &mut Builder, function: Function, said: Said) -> Result<Call, Expected> {
+pub(super) fn call(builder: &mut Builder, function: Function, raw: RawValue) -> Result<Call, Expected> {
     if matches!(function, Function::Assign | Function::Subscribe) {
-        let keys = said.into_members(builder).ok_or("a list of keys")?;
+        let keys = raw.into_members(builder).ok_or("a list of keys")?;
         let access = |key: &Value| {
             let name = key_name(builder.history_mut().value(*key).clone());
             Access { key: builder.key(name), kind: AccessKind::Read(None) }
         };
         return Ok(Call::Txn(keys.iter().map(access).collect()));
     }
-    let steps = match said {
-        Said::Steps(steps) => steps.into_vec(),
-        said if said.is_nil() && function == Function::Dequeue => Vec::new(),
+    let steps = match raw {
+        RawValue::Steps(steps) => steps.into_vec(),
+        raw if raw.is_nil() && function == Function::Dequeue => Vec::new(),
         _ => return Err(EXPECTED.into()),
     };
     let send = |step| match step {
@@ -100,18 +88,18 @@ pub(super) fn call(builder: &mut Builder, function: Function, said: Said) -> Res
 pub(super) fn reply(
     builder: &mut Builder,
     log: &mut Log,
-    said: Said,
+    raw: RawValue,
 ) -> Result<(Option<Call>, Reply), Expected> {
-    let steps = match said {
-        Said::Steps(steps) if *steps != [Step::BarePoll] => steps,
+    let steps = match raw {
+        RawValue::Steps(steps) if *steps != [Step::BarePoll] => steps,
         _ => return Ok((None, Reply::Done)),
     };
     let (mut sends, mut accesses) = (Vec::new(), Vec::new());
     for step in steps {
         accesses.push(match step {
-            Step::Send(key, said) => {
+            Step::Send(key, raw) => {
                 let missing = "[offset message] as the value of a completed send";
-                let (offset, message) = said.split().map_err(|_| missing)?;
+                let (offset, message) = raw.split().map_err(|_| missing)?;
                 let message = message.into_value(builder);
                 sends.push(Access { key, kind: AccessKind::Append(message) });
                 match *builder.history_mut().value(offset) {

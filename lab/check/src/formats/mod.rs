@@ -37,9 +37,9 @@ mod logs;
 mod options;
 mod pipeline;
 mod plume;
+mod raw;
 mod reading;
 mod robustness;
-mod said;
 mod script;
 pub mod split;
 mod survey;
@@ -47,12 +47,12 @@ mod times;
 
 use std::io::{BufRead, Read};
 
-use crate::assessment::Recording;
 use crate::history::History;
+use crate::recording::Recording;
 use detect::HEAD_BYTES;
 use encoding::{Decoded, Encoding};
 use form::Notation;
-use options::How;
+use options::ReadPlan;
 
 pub use detect::detect;
 pub use error::{ImportError, Place};
@@ -160,7 +160,7 @@ impl Reader {
             Some(format) => format,
             None => detect(&head)?,
         };
-        let how = How { format: format.name(), options, keys: self.keys, mapping: &self.mapping };
+        let how = ReadPlan { format: format.name(), options, keys: self.keys, mapping: &self.mapping };
         let is_hist = format == Format::Dbcop && dbcop_text::is(&head);
         let is_plume = format == Format::Dbcop && plume::is(&head);
         // The parsers ask for their buffer very often, which must not cost a dynamic call each time.

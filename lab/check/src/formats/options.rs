@@ -52,7 +52,7 @@ pub enum Keys {
 }
 
 /// How an input is to be read.
-pub(super) struct How<'a> {
+pub(super) struct ReadPlan<'a> {
     pub(super) format: &'static str,
     pub(super) options: &'a Options,
     pub(super) keys: Option<Keys>,

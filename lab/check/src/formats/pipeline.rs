@@ -137,7 +137,7 @@ struct Turn<F> {
 
 impl<F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError>> Turns<F> {
     fn work(&self, batches: &Mutex<Receiver<Batch>>) {
-        let _guard = Leaving(self);
+        let _guard = PanicGuard(self);
         loop {
             let next = lock(batches).recv();
             let Ok(batch) = next else { return };
@@ -171,9 +171,9 @@ impl<F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError>> Turns<F> {
 }
 
 /// Ends the others when this thread panics: they would wait for its turn for ever.
-struct Leaving<'a, F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError>>(&'a Turns<F>);
+struct PanicGuard<'a, F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError>>(&'a Turns<F>);
 
-impl<F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError>> Drop for Leaving<'_, F> {
+impl<F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError>> Drop for PanicGuard<'_, F> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             // With the lock, so that no thread is between its look and its wait.

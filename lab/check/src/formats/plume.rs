@@ -11,8 +11,8 @@ use hashbrown::HashMap;
 use super::dbcop::Sessions;
 use super::error::{ImportError, Place};
 use super::options::{OPERATIONS_MAX, Options};
-use crate::assessment::Recording;
 use crate::history::{Access, Datum};
+use crate::recording::Recording;
 
 const NAME: &str = "plume";
 

@@ -6,14 +6,14 @@
 
 use super::error::Expected;
 use super::function::Function;
-use super::options::How;
-use super::said::Said;
+use super::options::ReadPlan;
+use super::raw::{RawValue, key_name};
 use super::survey::{Keyed, Kinds, Survey};
 use super::{accesses, initial, logs};
-use crate::assessment::{Recording, Workload};
 use crate::builder::Builder;
 use crate::guarantees::log::Log;
 use crate::history::*;
+use crate::recording::{Recording, Workload};
 
 /// The interpretation of a history's values.
 #[derive(Clone, Debug)]
@@ -55,11 +55,16 @@ impl Reading {
         }
     }
 
-    fn key(&mut self, builder: &mut Builder, key: Option<Key>, said: Said) -> Result<(Key, Said), Expected> {
+    fn key(
+        &mut self,
+        builder: &mut Builder,
+        key: Option<Key>,
+        raw: RawValue,
+    ) -> Result<(Key, RawValue), Expected> {
         if !self.keyed {
-            return Ok((key.unwrap_or_else(|| only_key(builder)), said));
+            return Ok((key.unwrap_or_else(|| only_key(builder)), raw));
         }
-        match said.split() {
+        match raw.split() {
             Ok((key, inner)) => {
                 let place = key.0 as usize;
                 if self.keys.len() <= place {
@@ -71,7 +76,7 @@ impl Reading {
                 });
                 Ok((key, inner))
             }
-            Err(Said::Nothing | Said::One(Value::NIL)) => Ok((only_key(builder), Said::Nothing)),
+            Err(RawValue::Nothing | RawValue::One(Value::NIL)) => Ok((only_key(builder), RawValue::Nothing)),
             Err(_) => Err("a value [key value], as the others of this history are".into()),
         }
     }
@@ -82,12 +87,12 @@ impl Reading {
         builder: &mut Builder,
         function: Function,
         key: Option<Key>,
-        said: Said,
+        raw: RawValue,
     ) -> Result<(Key, Call), Expected> {
         match self.workload {
             Workload::Log(_) if Function::OF_LOG.contains(&function) => {
                 // No dummy key: a log's keys are all named, and are counted in the report.
-                return Ok((Key(0), logs::call(builder, function, said)?));
+                return Ok((Key(0), logs::call(builder, function, raw)?));
             }
             Workload::Log(_) => {
                 return Err(format!(
@@ -96,7 +101,7 @@ impl Reading {
                 ));
             }
             Workload::Echo if function == Function::Echo => {
-                return Ok((only_key(builder), Call::Write(said.into_value(builder))));
+                return Ok((only_key(builder), Call::Write(raw.into_value(builder))));
             }
             Workload::Echo => return Err(format!("only echo operations instead of {}", function.name())),
             _ => {}
@@ -110,36 +115,34 @@ impl Reading {
                 function.name()
             ));
         }
-        let (key, said) = self.key(builder, key, said)?;
+        let (key, raw) = self.key(builder, key, raw)?;
         if is_of_transactions(self.model) {
-            return Ok((only_key(builder), Call::Txn(self.accesses_of(builder, function, key, said)?)));
+            return Ok((only_key(builder), Call::Txn(self.accesses_of(builder, function, key, raw)?)));
         }
-        let said = if self.model == ModelKind::Versioned { unversioned(said).1 } else { said };
+        let raw = if self.model == ModelKind::Versioned { unversioned(raw).1 } else { raw };
         let call = match function {
             Function::Read => Call::Read,
-            Function::Write => Call::Write(said.into_value(builder)),
+            Function::Write => Call::Write(raw.into_value(builder)),
             Function::Delete => Call::Delete,
             Function::Cas => {
-                let (expected, new) = pair(builder, said).ok_or("two values [expected new] for cas")?;
+                let (expected, new) = pair(builder, raw).ok_or("two values [expected new] for cas")?;
                 Call::Cas { expected, new }
             }
-            Function::Append => Call::Append(said.into_value(builder)),
-            Function::Add if self.model == ModelKind::Counter => Call::Increment(number(builder, &said)?),
-            Function::Add if self.model == ModelKind::PriorityQueue => {
-                Call::Enqueue(said.into_value(builder))
-            }
-            Function::Add => Call::Add(said.into_value(builder)),
-            Function::Remove => Call::Remove(said.into_value(builder)),
+            Function::Append => Call::Append(raw.into_value(builder)),
+            Function::Add if self.model == ModelKind::Counter => Call::Increment(number(builder, &raw)?),
+            Function::Add if self.model == ModelKind::PriorityQueue => Call::Enqueue(raw.into_value(builder)),
+            Function::Add => Call::Add(raw.into_value(builder)),
+            Function::Remove => Call::Remove(raw.into_value(builder)),
             // An identity that was given out is an element that was new.
             Function::Generate => Call::Add(Value::NIL),
-            Function::Increment => Call::Increment(number(builder, &said)?),
-            Function::Decrement => Call::Increment(number(builder, &said)?.saturating_neg()),
-            Function::Enqueue | Function::Push | Function::Insert => Call::Enqueue(said.into_value(builder)),
+            Function::Increment => Call::Increment(number(builder, &raw)?),
+            Function::Decrement => Call::Increment(number(builder, &raw)?.saturating_neg()),
+            Function::Enqueue | Function::Push | Function::Insert => Call::Enqueue(raw.into_value(builder)),
             Function::Dequeue | Function::Drain | Function::Pop | Function::TakeMin => Call::Dequeue,
             Function::Acquire => Call::Acquire,
             Function::Release => Call::Release,
-            Function::Transfer => match said {
-                Said::Transfer(transfer) => Call::Transfer(transfer),
+            Function::Transfer => match raw {
+                RawValue::Transfer(transfer) => Call::Transfer(transfer),
                 _ => return Err("{from, to, amount} for transfer".into()),
             },
             Function::Txn => return Err("transactions to be judged as txn-register or list-append".into()),
@@ -157,31 +160,31 @@ impl Reading {
         builder: &mut Builder,
         function: Function,
         call: &Call,
-        said: Said,
+        raw: RawValue,
     ) -> Result<(Option<Call>, Reply), Expected> {
         match &mut self.workload {
-            Workload::Log(log) => return logs::reply(builder, log, said),
-            Workload::Echo => return Ok((None, Reply::Value(echoed(builder, said)))),
+            Workload::Log(log) => return logs::reply(builder, log, raw),
+            Workload::Echo => return Ok((None, Reply::Value(echoed(builder, raw)))),
             _ => {}
         }
-        let (_, said) = self.key(builder, Some(Key(0)), said)?;
+        let (_, raw) = self.key(builder, Some(Key(0)), raw)?;
         if let Call::Txn(asked) = call {
-            if said == Said::Nothing || (said.is_nil() && function == Function::Txn) {
+            if raw == RawValue::Nothing || (raw.is_nil() && function == Function::Txn) {
                 return Ok((None, Reply::Txn(asked.clone())));
             }
             let key = asked.first().map_or(Key(0), |access| access.key);
-            let mut accesses = self.accesses_of(builder, function, key, said)?;
+            let mut accesses = self.accesses_of(builder, function, key, raw)?;
             accesses::answered(&mut accesses, self.model);
             return Ok((None, Reply::Txn(accesses)));
         }
         if self.model == ModelKind::Versioned {
-            return Ok(versioned(builder, call, said));
+            return Ok(versioned(builder, call, raw));
         }
         let reply = match call {
-            Call::Read => self.read(builder, said)?,
-            Call::Dequeue => Reply::Value(said.into_value(builder)),
-            Call::Acquire => match said {
-                Said::One(value) => match builder.history_mut().value(value) {
+            Call::Read => self.read(builder, raw)?,
+            Call::Dequeue => Reply::Value(raw.into_value(builder)),
+            Call::Acquire => match raw {
+                RawValue::One(value) => match builder.history_mut().value(value) {
                     Datum::Int(token) => Reply::Number(*token),
                     Datum::Bool(taken) => Reply::Flag(*taken),
                     _ => Reply::Done,
@@ -189,11 +192,11 @@ impl Reading {
                 _ => Reply::Done,
             },
             Call::Add(_) if function == Function::Generate => {
-                return Ok((Some(Call::Add(said.into_value(builder))), Reply::Flag(true)));
+                return Ok((Some(Call::Add(raw.into_value(builder))), Reply::Flag(true)));
             }
             // A value that the call had left out counts when it comes with the answer.
-            Call::Write(Value::NIL) | Call::Add(Value::NIL) | Call::Enqueue(Value::NIL) if !said.is_nil() => {
-                let value = said.into_value(builder);
+            Call::Write(Value::NIL) | Call::Add(Value::NIL) | Call::Enqueue(Value::NIL) if !raw.is_nil() => {
+                let value = raw.into_value(builder);
                 let call = match call {
                     Call::Write(_) => Call::Write(value),
                     Call::Add(_) => Call::Add(value),
@@ -207,43 +210,43 @@ impl Reading {
     }
 
     /// What a drain took.
-    pub(super) fn drained(&mut self, builder: &mut Builder, said: Said) -> Result<Box<[Value]>, Expected> {
-        let (_, said) = self.key(builder, Some(Key(0)), said)?;
-        said.into_members(builder).ok_or_else(|| "a list of what was taken".into())
+    pub(super) fn drained(&mut self, builder: &mut Builder, raw: RawValue) -> Result<Box<[Value]>, Expected> {
+        let (_, raw) = self.key(builder, Some(Key(0)), raw)?;
+        raw.into_members(builder).ok_or_else(|| "a list of what was taken".into())
     }
 
     /// What a read saw.
-    fn read(&self, builder: &mut Builder, said: Said) -> Result<Reply, Expected> {
+    fn read(&self, builder: &mut Builder, raw: RawValue) -> Result<Reply, Expected> {
         Ok(match self.model {
-            ModelKind::Set => Reply::Values(said.into_members(builder).ok_or("the members of a set")?),
-            ModelKind::Counter => match said {
-                Said::Nothing | Said::One(Value::NIL) => {
+            ModelKind::Set => Reply::Values(raw.into_members(builder).ok_or("the members of a set")?),
+            ModelKind::Counter => match raw {
+                RawValue::Nothing | RawValue::One(Value::NIL) => {
                     let history = builder.history_mut();
                     let initial = history.value(history.initial);
                     Reply::Number(if let Datum::Int(number) = initial { *number } else { 0 })
                 }
-                said => Reply::Number(number(builder, &said)?),
+                raw => Reply::Number(number(builder, &raw)?),
             },
-            ModelKind::Bank => match said {
-                Said::Map(accounts) => Reply::Balances(balances(builder, accounts.into_vec())?),
-                Said::Nothing | Said::One(Value::NIL) => Reply::Done,
+            ModelKind::Bank => match raw {
+                RawValue::Map(accounts) => Reply::Balances(balances(builder, accounts.into_vec())?),
+                RawValue::Nothing | RawValue::One(Value::NIL) => Reply::Done,
                 // Older banks list the balances, one account after another.
-                said => {
-                    let listed = said.into_members(builder).ok_or("the balances of all accounts")?;
+                raw => {
+                    let listed = raw.into_members(builder).ok_or("the balances of all accounts")?;
                     let numbered = listed.iter().enumerate().map(|(account, balance)| {
                         let account = builder.value(Datum::Int(account as i64));
-                        (Said::One(account), Said::One(*balance))
+                        (RawValue::One(account), RawValue::One(*balance))
                     });
-                    let numbered: Vec<(Said, Said)> = numbered.collect();
+                    let numbered: Vec<(RawValue, RawValue)> = numbered.collect();
                     Reply::Balances(balances(builder, numbered)?)
                 }
             },
-            ModelKind::Queue | ModelKind::Bag | ModelKind::Stack | ModelKind::PriorityQueue => match said {
-                Said::One(value) => Reply::Value(value),
-                Said::Nothing => Reply::Value(Value::NIL),
-                said => Reply::Values(said.into_members(builder).ok_or("what is there")?),
+            ModelKind::Queue | ModelKind::Bag | ModelKind::Stack | ModelKind::PriorityQueue => match raw {
+                RawValue::One(value) => Reply::Value(value),
+                RawValue::Nothing => Reply::Value(Value::NIL),
+                raw => Reply::Values(raw.into_members(builder).ok_or("what is there")?),
             },
-            _ => Reply::Value(said.into_value(builder)),
+            _ => Reply::Value(raw.into_value(builder)),
         })
     }
 
@@ -253,35 +256,40 @@ impl Reading {
         builder: &mut Builder,
         function: Function,
         key: Key,
-        said: Said,
+        raw: RawValue,
     ) -> Result<Box<[Access]>, Expected> {
-        if let Said::Accesses(mut accesses) = said {
+        if let RawValue::Accesses(mut accesses) = raw {
             if self.model == ModelKind::TxnRegister {
                 accesses::as_values(builder, &mut accesses);
             }
             return Ok(accesses);
         }
         if self.accesses || function == Function::Txn {
-            return accesses::of_said(builder, said);
+            return accesses::of_raw(builder, raw);
         }
         let lists = self.model == ModelKind::ListAppend;
         let kind = match function {
-            Function::Read if lists => AccessKind::ReadList(match said {
-                Said::Nothing => None,
-                said => Some(said.into_members(builder).ok_or("the elements of a list")?),
+            Function::Read if lists => AccessKind::ReadList(match raw {
+                RawValue::Nothing => None,
+                raw => Some(raw.into_members(builder).ok_or("the elements of a list")?),
             }),
-            Function::Read => AccessKind::Read(match said {
-                Said::Nothing => None,
-                said => Some(said.into_value(builder)),
+            Function::Read => AccessKind::Read(match raw {
+                RawValue::Nothing => None,
+                raw => Some(raw.into_value(builder)),
             }),
-            Function::Append => AccessKind::Append(said.into_value(builder)),
-            _ => AccessKind::Write(said.into_value(builder)),
+            Function::Append => AccessKind::Append(raw.into_value(builder)),
+            _ => AccessKind::Write(raw.into_value(builder)),
         };
         Ok(Box::new([Access { key, kind }]))
     }
 
     /// Builds the history, once all its operations are there. `header` is the initial value that the file declares.
-    pub(super) fn finish(mut self, mut builder: Builder, how: &How<'_>, header: Option<&Datum>) -> Recording {
+    pub(super) fn finish(
+        mut self,
+        mut builder: Builder,
+        how: &ReadPlan<'_>,
+        header: Option<&Datum>,
+    ) -> Recording {
         builder.close_open_calls();
         let history = builder.history_mut();
         history.model = self.model;
@@ -312,13 +320,15 @@ impl Reading {
 }
 
 /// The payload of a reply to echo. Maelstrom records the whole message body, with the payload under `echo`.
-fn echoed(builder: &mut Builder, said: Said) -> Value {
-    let field = Said::One(builder.value(Datum::text("echo")));
-    let payload = match &said {
-        Said::Map(pairs) => pairs.iter().find(|(name, _)| *name == field).map(|(_, payload)| payload.clone()),
+fn echoed(builder: &mut Builder, raw: RawValue) -> Value {
+    let field = RawValue::One(builder.value(Datum::text("echo")));
+    let payload = match &raw {
+        RawValue::Map(pairs) => {
+            pairs.iter().find(|(name, _)| *name == field).map(|(_, payload)| payload.clone())
+        }
         _ => None,
     };
-    payload.unwrap_or(said).into_value(builder)
+    payload.unwrap_or(raw).into_value(builder)
 }
 
 fn is_of_transactions(model: ModelKind) -> bool {
@@ -373,20 +383,20 @@ pub(super) fn only_key(builder: &mut Builder) -> Key {
     builder.key(Datum::text("register"))
 }
 
-fn pair(builder: &mut Builder, said: Said) -> Option<(Value, Value)> {
-    let members = match said {
-        Said::Pair(one, other) => return Some((one, other)),
-        Said::List(members) => members.into_vec(),
+fn pair(builder: &mut Builder, raw: RawValue) -> Option<(Value, Value)> {
+    let members = match raw {
+        RawValue::Pair(one, other) => return Some((one, other)),
+        RawValue::List(members) => members.into_vec(),
         _ => return None,
     };
-    let [one, other] = <[Said; 2]>::try_from(members).ok()?;
+    let [one, other] = <[RawValue; 2]>::try_from(members).ok()?;
     Some((one.into_value(builder), other.into_value(builder)))
 }
 
-fn number(builder: &mut Builder, said: &Said) -> Result<i64, Expected> {
-    match said {
-        Said::Nothing | Said::One(Value::NIL) => Ok(1),
-        Said::One(value) => match builder.history_mut().value(*value) {
+fn number(builder: &mut Builder, raw: &RawValue) -> Result<i64, Expected> {
+    match raw {
+        RawValue::Nothing | RawValue::One(Value::NIL) => Ok(1),
+        RawValue::One(value) => match builder.history_mut().value(*value) {
             Datum::Int(number) => Ok(*number),
             other => Err(format!("a whole number instead of {other}")),
         },
@@ -394,16 +404,19 @@ fn number(builder: &mut Builder, said: &Said) -> Result<i64, Expected> {
     }
 }
 
-fn balances(builder: &mut Builder, accounts: Vec<(Said, Said)>) -> Result<Box<[(Key, i64)]>, Expected> {
+fn balances(
+    builder: &mut Builder,
+    accounts: Vec<(RawValue, RawValue)>,
+) -> Result<Box<[(Key, i64)]>, Expected> {
     let mut balances = Vec::with_capacity(accounts.len());
     for (account, balance) in accounts {
         let account = account.into_value(builder);
-        let name = accesses::key_name(builder.history_mut().value(account).clone());
+        let name = key_name(builder.history_mut().value(account).clone());
         match balance {
-            Said::One(Value::NIL) => builder.warn(WarningKind::Assumption, 0, || {
+            RawValue::One(Value::NIL) => builder.warn(WarningKind::Assumption, 0, || {
                 format!("a read returned nil as the balance of account {name}; it is counted as 0")
             }),
-            Said::One(_) => balances.push((builder.key(name), number(builder, &balance)?)),
+            RawValue::One(_) => balances.push((builder.key(name), number(builder, &balance)?)),
             _ => return Err("a balance as a whole number".into()),
         }
     }
@@ -411,16 +424,16 @@ fn balances(builder: &mut Builder, accounts: Vec<(Said, Said)>) -> Result<Box<[(
 }
 
 /// `[version value]` taken apart; what has no version has none.
-fn unversioned(said: Said) -> (Value, Said) {
-    match said.split() {
+fn unversioned(raw: RawValue) -> (Value, RawValue) {
+    match raw.split() {
         Ok(both) => both,
-        Err(said) => (Value::NIL, said),
+        Err(raw) => (Value::NIL, raw),
     }
 }
 
 /// The answer of a register that counts its writes.
-fn versioned(builder: &mut Builder, call: &Call, said: Said) -> (Option<Call>, Reply) {
-    let (version, value) = unversioned(said);
+fn versioned(builder: &mut Builder, call: &Call, raw: RawValue) -> (Option<Call>, Reply) {
+    let (version, value) = unversioned(raw);
     let number = match builder.history_mut().value(version) {
         Datum::Int(number) => Some(*number),
         _ => None,

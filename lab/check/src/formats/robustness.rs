@@ -4,7 +4,7 @@
 //! and response types, whose embedded Go structs are flattened in the JSON. `Error` in the output means an
 //! unknown outcome, unless it is a definite one of the store (`ClientError`: compacted, future revision).
 //! Values longer than 20 bytes are recorded as a hash, which is kept as a value of its own kind. A run has a
-//! folder for each client; all files of a run make one history, so [`Robustness`] takes several inputs.
+//! directory for each client; all files of a run make one history, so [`Robustness`] takes several inputs.
 //! Sources: etcd's tests/robustness, `model/types.go`, `report/client.go`.
 
 use std::io::BufRead;
@@ -183,8 +183,8 @@ impl Robustness {
 
     fn output(&mut self, request: &Request, form: &Form<'_>) -> Result<Outcome, Malformed> {
         let revision = int(form, "Revision", 0);
-        let said = |name: &str| form.get(name).and_then(Form::name).unwrap_or_default().to_string();
-        let (error, refused) = (said("Error"), said("ClientError"));
+        let raw = |name: &str| form.get(name).and_then(Form::name).unwrap_or_default().to_string();
+        let (error, refused) = (raw("Error"), raw("ClientError"));
         let certain = format!("{error} {refused}");
         let body = if certain.contains("has been compacted") {
             ReplyBody::Compacted
@@ -203,10 +203,10 @@ impl Robustness {
     fn body(&mut self, request: &Request, form: &Form<'_>) -> Result<ReplyBody, Malformed> {
         Ok(match (request, form.get_some("Range"), form.get_some("Txn")) {
             (Request::Range(_), Some(range), _) => ReplyBody::Range(self.range_reply(range)),
-            (Request::Txn(txn), _, Some(said)) => {
-                let failed = said.get("Failure").and_then(Form::bool).unwrap_or(false);
+            (Request::Txn(txn), _, Some(raw)) => {
+                let failed = raw.get("Failure").and_then(Form::bool).unwrap_or(false);
                 let branch = if failed { &txn.otherwise } else { &txn.then };
-                let results = list(said, "Results");
+                let results = list(raw, "Results");
                 let replies = branch.iter().zip(results).map(|(op, result)| match op {
                     TxnOp::Range(_) => TxnReply::Range(self.range_reply(result)),
                     TxnOp::Put(_) => TxnReply::Put,

@@ -6,16 +6,16 @@
 
 use super::error::{Expected, ImportError, Place};
 use super::function::Function;
-use super::options::{How, Keys};
+use super::options::{Keys, ReadPlan};
+use super::raw::RawValue;
 use super::reading::{self, Reading};
-use super::said::Said;
 use super::survey::{Stage, Survey};
 use super::{drains, late, times};
-use crate::assessment::Recording;
 use crate::budget::Budget;
 use crate::builder::{Builder, Invocation};
 use crate::history::*;
 use crate::ladder;
+use crate::recording::Recording;
 
 /// What kind of event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(super) struct Event {
     pub(super) function: Function,
     /// The key, where it has a field of its own.
     pub(super) key: Option<Key>,
-    pub(super) said: Said,
+    pub(super) raw: RawValue,
     pub(super) time: Option<Time>,
     pub(super) id: Option<u64>,
     pub(super) line: u32,
@@ -112,7 +112,7 @@ impl Script {
         };
         self.survey.named_keys |= event.key.is_some();
         if let Some(stage) = stage {
-            self.survey.see(self.builder.history_mut(), stage, event.function, &event.said);
+            self.survey.see(self.builder.history_mut(), stage, event.function, &event.raw);
         }
         if self.pieces.last().is_none_or(|piece| piece.len() == PIECE_EVENTS) {
             self.pieces.push(Vec::with_capacity(if self.count == 0 { 16 } else { PIECE_EVENTS }));
@@ -125,7 +125,7 @@ impl Script {
     }
 
     /// The history in the reading that fits.
-    pub(super) fn finish(self, how: &How<'_>) -> Result<Recording, ImportError> {
+    pub(super) fn finish(self, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
         let keyed = match how.keys {
             Some(keys) => Some(keys == Keys::Each && !self.survey.named_keys),
             None => reading::keyed(&self.survey, self.calls == 0),
@@ -135,7 +135,7 @@ impl Script {
     }
 
     /// The history where pairs may be keys with values as well as values: if that makes no difference.
-    fn either(mut self, how: &How<'_>) -> Result<Recording, ImportError> {
+    fn either(mut self, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
         let line = self.pieces.first().and_then(|piece| piece.first()).map_or(1, |event| event.line);
         let format = how.format;
         let refused = || {
@@ -175,7 +175,7 @@ impl Script {
         Script { builder, survey, pieces, ..*self }
     }
 
-    fn play(self, keyed: bool, how: &How<'_>) -> Result<Recording, ImportError> {
+    fn play(self, keyed: bool, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
         let reading = Reading::of(&self.survey, how.options.model, keyed);
         let mut player = Player {
             builder: self.builder,
@@ -215,12 +215,12 @@ struct Player {
 
 impl Player {
     fn event(&mut self, event: Event) -> Result<(), Expected> {
-        let Event { process, kind, function, key, said, time, id, line, is_final } = event;
+        let Event { process, kind, function, key, raw, time, id, line, is_final } = event;
         let process = process.unwrap_or(Process(0));
         let time = time.unwrap_or_else(|| self.builder.next_time());
         if kind == Kind::Invoke {
             self.drains.extend((function == Function::Drain).then_some(line));
-            let (key, call) = self.reading.call(&mut self.builder, function, key, said)?;
+            let (key, call) = self.reading.call(&mut self.builder, function, key, raw)?;
             self.builder.invoke(Invocation { process, key, call, time, id, line });
             self.final_reads.extend(is_final.then(|| self.builder.last_time()));
             return Ok(());
@@ -231,13 +231,13 @@ impl Player {
         };
         let (call, outcome) = match kind {
             Kind::Ok if function == Function::Drain => {
-                let taken = self.reading.drained(&mut self.builder, said)?;
+                let taken = self.reading.drained(&mut self.builder, raw)?;
                 self.builder.complete_each(process, &taken, time, line);
                 return Ok(());
             }
             Kind::Ok => {
                 let call = call.clone();
-                let (better, reply) = self.reading.reply(&mut self.builder, function, &call, said)?;
+                let (better, reply) = self.reading.reply(&mut self.builder, function, &call, raw)?;
                 self.late |= better.is_some();
                 (better, Outcome::Ok(reply))
             }
@@ -250,11 +250,11 @@ impl Player {
 
     /// An answer in a history without calls.
     fn alone(&mut self, event: Event, at: i64) -> Result<(), Expected> {
-        let Event { process, kind, function, key, said, id, line, .. } = event;
-        let (key, mut call) = self.reading.call(&mut self.builder, function, key, said.clone())?;
+        let Event { process, kind, function, key, raw, id, line, .. } = event;
+        let (key, mut call) = self.reading.call(&mut self.builder, function, key, raw.clone())?;
         let outcome = match kind {
             Kind::Ok => {
-                let (better, reply) = self.reading.reply(&mut self.builder, function, &call, said)?;
+                let (better, reply) = self.reading.reply(&mut self.builder, function, &call, raw)?;
                 call = better.unwrap_or(call);
                 Outcome::Ok(reply)
             }
@@ -267,7 +267,7 @@ impl Player {
         Ok(())
     }
 
-    fn finish(self, how: &How<'_>) -> Recording {
+    fn finish(self, how: &ReadPlan<'_>) -> Recording {
         let mut recording = self.reading.finish(self.builder, how, None);
         if self.late {
             late::name_values(&mut recording.history);

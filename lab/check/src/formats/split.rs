@@ -52,7 +52,7 @@ const MARKS: [bool; 256] = {
     table
 };
 
-enum Inside {
+enum LexerState {
     /// Brackets.
     Data,
     /// A string.
@@ -136,7 +136,7 @@ impl<R: BufRead> Splitter<R> {
     fn piece(&mut self) -> Result<Piece<'_>, ImportError> {
         let begin = self.place;
         self.buffer.clear();
-        let mut inside = Inside::Data;
+        let mut inside = LexerState::Data;
         let mut depth = 0usize;
         loop {
             let available =
@@ -150,7 +150,7 @@ impl<R: BufRead> Splitter<R> {
             let mut done = false;
             let mut place = self.place;
             while let Some(&byte) = available.get(used) {
-                if matches!(inside, Inside::Data) && !MARKS[byte as usize] {
+                if matches!(inside, LexerState::Data) && !MARKS[byte as usize] {
                     let plain = available[used..].iter().take_while(|byte| !MARKS[**byte as usize]).count();
                     used += plain;
                     place.column = place.column.saturating_add(plain as u32);
@@ -159,7 +159,7 @@ impl<R: BufRead> Splitter<R> {
                 used += 1;
                 place.pass(byte);
                 match inside {
-                    Inside::Data => match byte {
+                    LexerState::Data => match byte {
                         b'{' | b'[' | b'(' => depth += 1,
                         b'}' | b']' | b')' => {
                             depth = depth.saturating_sub(1);
@@ -168,20 +168,20 @@ impl<R: BufRead> Splitter<R> {
                                 break;
                             }
                         }
-                        b'"' => inside = Inside::Quotes,
-                        b';' if self.notation == Notation::Edn => inside = Inside::Comment,
-                        b'\\' if self.notation == Notation::Edn => inside = Inside::Character,
+                        b'"' => inside = LexerState::Quotes,
+                        b';' if self.notation == Notation::Edn => inside = LexerState::Comment,
+                        b'\\' if self.notation == Notation::Edn => inside = LexerState::Character,
                         _ => {}
                     },
-                    Inside::Quotes => match byte {
-                        b'"' => inside = Inside::Data,
-                        b'\\' => inside = Inside::Escape,
+                    LexerState::Quotes => match byte {
+                        b'"' => inside = LexerState::Data,
+                        b'\\' => inside = LexerState::Escape,
                         _ => {}
                     },
-                    Inside::Escape => inside = Inside::Quotes,
-                    Inside::Comment if byte == b'\n' => inside = Inside::Data,
-                    Inside::Comment => {}
-                    Inside::Character => inside = Inside::Data,
+                    LexerState::Escape => inside = LexerState::Quotes,
+                    LexerState::Comment if byte == b'\n' => inside = LexerState::Data,
+                    LexerState::Comment => {}
+                    LexerState::Character => inside = LexerState::Data,
                 }
             }
             self.place = place;

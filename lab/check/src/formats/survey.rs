@@ -6,7 +6,7 @@
 //! (`:read [7 nil]`).
 
 use super::function::Function;
-use super::said::Said;
+use super::raw::RawValue;
 use crate::history::{Datum, History, Value};
 
 /// The kinds of values, as a set.
@@ -38,15 +38,15 @@ impl Kinds {
 #[derive(Clone, Copy)]
 enum View<'a> {
     One(Value),
-    Said(&'a Said),
+    Raw(&'a RawValue),
 }
 
 impl<'a> View<'a> {
     fn split(self) -> Option<(Value, View<'a>)> {
         match self {
-            View::Said(Said::Pair(first, second)) => Some((*first, View::One(*second))),
-            View::Said(Said::List(list)) => match &list[..] {
-                [Said::One(first), second] => Some((*first, View::Said(second))),
+            View::Raw(RawValue::Pair(first, second)) => Some((*first, View::One(*second))),
+            View::Raw(RawValue::List(list)) => match &list[..] {
+                [RawValue::One(first), second] => Some((*first, View::Raw(second))),
                 _ => None,
             },
             _ => None,
@@ -61,34 +61,38 @@ impl<'a> View<'a> {
         };
         match self {
             View::One(value) => one(value),
-            View::Said(Said::One(value)) => one(*value),
-            View::Said(Said::Nothing) => Kinds::NIL,
-            View::Said(
-                Said::Pair(..) | Said::Values(_) | Said::List(_) | Said::Accesses(_) | Said::Steps(_),
+            View::Raw(RawValue::One(value)) => one(*value),
+            View::Raw(RawValue::Nothing) => Kinds::NIL,
+            View::Raw(
+                RawValue::Pair(..)
+                | RawValue::Values(_)
+                | RawValue::List(_)
+                | RawValue::Accesses(_)
+                | RawValue::Steps(_),
             ) => Kinds::LIST,
-            View::Said(Said::Set(_)) => Kinds::SET,
-            View::Said(Said::Map(_) | Said::Transfer(_)) => Kinds::MAP,
+            View::Raw(RawValue::Set(_)) => Kinds::SET,
+            View::Raw(RawValue::Map(_) | RawValue::Transfer(_)) => Kinds::MAP,
         }
     }
 
     fn is_nil(self) -> bool {
-        matches!(self, View::One(Value::NIL) | View::Said(Said::Nothing | Said::One(Value::NIL)))
+        matches!(self, View::One(Value::NIL) | View::Raw(RawValue::Nothing | RawValue::One(Value::NIL)))
     }
 
     /// Whether it is a list of `[r key value]` and the like.
     fn is_accesses(self, history: &History) -> bool {
         let known = |value: Value| matches!(history.value(value), Datum::Text(f) if matches!(&**f, "r" | "w" | "append" | "read" | "write"));
-        let access = |said: &Said| match said {
-            Said::Values(parts) => parts.len() == 3 && known(parts[0]),
-            Said::List(parts) => match &parts[..] {
-                [Said::One(f), Said::One(_), _] => known(*f),
+        let access = |raw: &RawValue| match raw {
+            RawValue::Values(parts) => parts.len() == 3 && known(parts[0]),
+            RawValue::List(parts) => match &parts[..] {
+                [RawValue::One(f), RawValue::One(_), _] => known(*f),
                 _ => false,
             },
             _ => false,
         };
         match self {
-            View::Said(Said::Accesses(_)) => true,
-            View::Said(Said::List(list)) => list.iter().all(access),
+            View::Raw(RawValue::Accesses(_)) => true,
+            View::Raw(RawValue::List(list)) => list.iter().all(access),
             _ => false,
         }
     }
@@ -202,13 +206,13 @@ impl Survey {
     }
 
     /// Notes one value.
-    pub(super) fn see(&mut self, history: &History, stage: Stage, function: Function, said: &Said) {
+    pub(super) fn see(&mut self, history: &History, stage: Stage, function: Function, raw: &RawValue) {
         self.functions |= 1 << function as u32;
         if self.log || matches!(function, Function::Txn | Function::Transfer | Function::Echo) {
             self.unkeyed = true;
             return;
         }
-        let value = View::Said(said);
+        let value = View::Raw(raw);
         let shown = if stage == Stage::Alone { Stage::Answered } else { stage };
         if stage == Stage::Alone {
             // Only calls can show that a version is not part of what was written.
@@ -220,7 +224,7 @@ impl Survey {
         }
         match value.split() {
             Some((key, inner)) if key != Value::NIL => {
-                let pair = matches!(inner, View::Said(Said::Pair(..) | Said::List(_)));
+                let pair = matches!(inner, View::Raw(RawValue::Pair(..) | RawValue::List(_)));
                 if function == Function::Cas && !pair {
                     self.unkeyed = true;
                     return;

@@ -3,7 +3,8 @@
 //! Each needs one pass over the reads, however many transfers timed out. A history does not record the intended total,
 //! so the total of most reads is taken to be the right one.
 
-use super::{evidence, quoted, who};
+use crate::evidence::{evidence, who};
+use crate::explain::words::quoted;
 use crate::history::{History, Key, Reply};
 use crate::verdict::{Evidence, Exhausted, Limit, Verdict};
 

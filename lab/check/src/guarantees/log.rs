@@ -12,8 +12,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{GuaranteeFinding, evidence, quoted, who};
+use super::finding::GuaranteeFinding;
 use crate::builder::Builder;
+use crate::evidence::{evidence, who};
+use crate::explain::words::quoted;
 use crate::history::*;
 use crate::verdict::{Evidence, Exhausted, Finding, Level, Limit, Verdict};
 

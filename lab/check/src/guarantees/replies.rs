@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::{evidence, quoted, who};
+use crate::evidence::{evidence, who, without_success};
+use crate::explain::words::quoted;
 use crate::history::{Call, History, Outcome, Reply};
-use crate::ladder;
 use crate::verdict::{Evidence, Finding, Level, Verdict};
 
 /// Whether all generated IDs of a key differ.
@@ -42,7 +42,7 @@ pub(super) fn echo(history: &History) -> Verdict {
 
 /// An echo service has no state, so it is linearizable if each reply is right.
 pub(crate) fn echo_linearizable(history: &History) -> Finding {
-    let verdict = ladder::without_success(history).or_else(|| wrong_echo(history).map(Verdict::Violated));
+    let verdict = without_success(history).or_else(|| wrong_echo(history).map(Verdict::Violated));
     let verdict = verdict.unwrap_or(Verdict::holds());
     Finding { level: Level::Linearizable, verdict, algorithm: "replies".into(), elapsed: Duration::ZERO }
 }

@@ -13,7 +13,7 @@ mod render;
 
 use serde_json::{Value as Json, json};
 
-pub(crate) use render::{Bar, BarKind, Page, Shown, render};
+pub(crate) use render::{Bar, BarKind, Page, ShownOperations, render};
 
 use crate::explain::{self, words};
 use crate::history::{Call, Clock, History, Operation, Outcome, Reply, Table, Value};
@@ -39,7 +39,7 @@ pub const OPERATIONS_SHOWN_MAX: usize = 250_000;
 pub fn page(history: &History, report: &Report) -> String {
     let cited: Vec<u32> =
         evidences(report).flat_map(|evidence| evidence.operations.iter().copied()).collect();
-    let shown = Shown::new(history.operations.len(), &cited);
+    let shown = ShownOperations::new(history.operations.len(), &cited);
     let names = |table: &Table| (0..table.len() as u32).map(|i| table.get(i).to_string()).collect();
     let page = Page {
         name: &report.name,
@@ -86,7 +86,7 @@ pub fn report_of(history: &History, findings: Vec<Finding>) -> Report {
     }
 }
 
-fn finding(history: &History, shown: &Shown, finding: &Finding) -> Json {
+fn finding(history: &History, shown: &ShownOperations, finding: &Finding) -> Json {
     let mut out = json!({
         "level": finding.level.name(),
         "title": finding.level.title(),
@@ -118,7 +118,7 @@ fn finding(history: &History, shown: &Shown, finding: &Finding) -> Json {
 }
 
 /// `[before, after, why, words]` of each step whose ends are on the page.
-fn steps(history: &History, shown: &Shown, evidence: &Evidence) -> Vec<Json> {
+fn steps(history: &History, shown: &ShownOperations, evidence: &Evidence) -> Vec<Json> {
     let steps = explain::in_reading_order(evidence).into_iter().filter_map(|edge| {
         let [before, after] = shown.places(&[edge.before, edge.after])[..] else { return None };
         Some(json!([before, after, why(edge.why), explain::step(history, &edge)]))

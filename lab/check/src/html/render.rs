@@ -46,14 +46,14 @@ pub(crate) enum BarKind {
 }
 
 /// The operations on the page, as positions in the history, and back.
-pub(crate) struct Shown {
+pub(crate) struct ShownOperations {
     positions: Vec<u32>,
     place: HashMap<u32, u32, foldhash::fast::FixedState>,
 }
 
-impl Shown {
+impl ShownOperations {
     /// All of `total` operations, or the cited ones and a window around the first of them.
-    pub(crate) fn new(total: usize, cited: &[u32]) -> Shown {
+    pub(crate) fn new(total: usize, cited: &[u32]) -> ShownOperations {
         let count = total.min(OPERATIONS_SHOWN_MAX);
         let first = cited.first().map_or(0, |&i| i as usize);
         let from = first.saturating_sub(count / 2).min(total - count);
@@ -62,7 +62,7 @@ impl Shown {
         positions.sort_unstable();
         positions.dedup();
         let place = positions.iter().enumerate().map(|(place, &position)| (position, place as u32)).collect();
-        Shown { positions, place }
+        ShownOperations { positions, place }
     }
 
     pub(crate) fn positions(&self) -> impl Iterator<Item = u32> + '_ {

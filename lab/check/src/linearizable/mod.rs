@@ -26,6 +26,7 @@ mod parts;
 mod plan;
 pub mod revisions;
 pub mod search;
+mod searcher;
 mod sets;
 mod states;
 mod tables;

@@ -18,23 +18,16 @@
 //! Lowe ("Testing for linearizability", 2017) and Horn and Kroening (FORTE 2015) search on one thread. The way
 //! of sharing work is the plain one of parallel depth-first search (Rao and Kumar, 1987): split the stack.
 
-use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError};
 
-use foldhash::fast::FixedState;
-use hashbrown::HashTable;
-
+use super::entry::Search;
 use super::plan::Plan;
-use super::search::{Advance, Configuration, Frame, Search, Searcher};
-use super::states::{Interner, lock};
-use super::tables::{remember, table_bytes};
+use super::searcher::{Advance, Frame, Searcher, SharedTables};
+use super::states::lock;
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 use crate::model::Model;
 use crate::verdict::Limit;
-
-/// So many that threads seldom meet at one.
-const SHARDS: usize = 256;
 
 /// A stack of open branches, and the order that leads to the last of them.
 struct Job<const W: usize> {
@@ -60,19 +53,15 @@ struct Queue<const W: usize> {
 }
 
 /// The state that the threads share.
-pub(super) struct Common<M: Model, const W: usize> {
-    /// Every state that anybody met.
-    pub(super) states: Mutex<Interner<M>>,
-    seen: Vec<Mutex<HashTable<Configuration<W>>>>,
-    /// Bytes that `seen` holds.
-    seen_memory: AtomicUsize,
+struct Pool<M: Model, const W: usize> {
+    tables: SharedTables<M, W>,
     /// Bytes that the threads hold for themselves.
     own_memory: AtomicUsize,
     steps: AtomicU64,
     furthest: AtomicU32,
     queue: Mutex<Queue<W>>,
     /// A job or the end has come.
-    news: Condvar,
+    changed: Condvar,
     /// More threads wait than jobs lie in the queue.
     wanted: AtomicBool,
     /// There is an end.
@@ -80,44 +69,42 @@ pub(super) struct Common<M: Model, const W: usize> {
     threads: usize,
 }
 
-/// Goes on with a search that has this stack, on all threads of the budget.
-pub(super) fn go_on<M: Model, const W: usize>(
+/// Continues a search that has this stack, on all threads of the budget.
+pub(super) fn resume<M: Model, const W: usize>(
     alone: Searcher<'_, M, W>,
     stack: Vec<Frame<W>>,
     budget: &Budget<'_>,
 ) -> Search {
     let Searcher { model, entries, plan, states, seen, hasher, order, steps, furthest, longest, .. } = alone;
-    let common = Common {
-        states: Mutex::new(states.into_interner()),
-        seen: (0..SHARDS).map(|_| Mutex::new(HashTable::new())).collect(),
-        seen_memory: AtomicUsize::new(0),
+    let pool = Pool {
+        tables: SharedTables::new(states.into_interner()),
         own_memory: AtomicUsize::new(0),
         steps: AtomicU64::new(steps),
         furthest: AtomicU32::new(furthest),
         queue: Mutex::new(Queue { jobs: vec![Job { stack, order }], waiting: 0, end: None }),
-        news: Condvar::new(),
+        changed: Condvar::new(),
         wanted: AtomicBool::new(false),
         ended: AtomicBool::new(false),
         threads: budget.threads,
     };
     for at in seen.into_all() {
-        common.remember(&at, &hasher);
+        pool.tables.remember(&at, &hasher);
     }
-    let work = || common.work(Searcher::joining(model, entries, plan, &common), budget);
+    let work = || pool.work(Searcher::joining(model, entries, plan, &pool.tables), budget);
     let mut best = (furthest, longest);
     std::thread::scope(|scope| {
         let others: Vec<_> = (1..budget.threads).map(|_| scope.spawn(work)).collect();
-        let mut come = vec![work()];
+        let mut results = vec![work()];
         for other in others {
-            come.push(other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+            results.push(other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         }
-        for (furthest, longest) in come {
+        for (furthest, longest) in results {
             if furthest > best.0 {
                 best = (furthest, longest);
             }
         }
     });
-    let queue = common.queue.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let queue = pool.queue.into_inner().unwrap_or_else(PoisonError::into_inner);
     match queue.end {
         Some(End::Checked(order)) => Search::Linearization(order),
         Some(End::Over(limit)) => {
@@ -131,24 +118,10 @@ pub(super) fn go_on<M: Model, const W: usize>(
     }
 }
 
-impl<M: Model, const W: usize> Common<M, W> {
-    /// Remembers a configuration; true for the one thread that came first.
-    pub(super) fn remember(&self, at: &Configuration<W>, hasher: &FixedState) -> bool {
-        let hash = hasher.hash_one(*at);
-        // Tables use the lowest and the highest bits.
-        let mut shard = lock(&self.seen[(hash >> 40) as usize % SHARDS]);
-        let before = table_bytes::<Configuration<W>>(shard.capacity());
-        let new = remember(&mut shard, *at, hash, hasher);
-        let grown = table_bytes::<Configuration<W>>(shard.capacity()) - before;
-        if grown > 0 {
-            self.seen_memory.fetch_add(grown, Ordering::Relaxed);
-        }
-        new
-    }
-
+impl<M: Model, const W: usize> Pool<M, W> {
     /// One thread's work; returns how far it came, and by which order.
     fn work(&self, mut searcher: Searcher<'_, M, W>, budget: &Budget<'_>) -> (u32, Vec<u32>) {
-        let _guard = Leaving(self);
+        let _guard = PanicGuard(self);
         let (mut looked, mut held, mut bytes) = (0, 0, 0);
         while let Some(Job { mut stack, order }) = self.take() {
             searcher.order = order;
@@ -189,9 +162,7 @@ impl<M: Model, const W: usize> Common<M, W> {
         let steps = self.steps.fetch_add(steps, Ordering::Relaxed) + steps;
         self.own_memory.fetch_add(holds, Ordering::Relaxed);
         self.own_memory.fetch_sub(held, Ordering::Relaxed);
-        let memory = self.seen_memory.load(Ordering::Relaxed)
-            + self.own_memory.load(Ordering::Relaxed)
-            + lock(&self.states).memory();
+        let memory = self.tables.memory() + self.own_memory.load(Ordering::Relaxed);
         if let Some(limit) = budget.over(steps, memory) {
             self.end(End::Over(limit));
         }
@@ -207,7 +178,7 @@ impl<M: Model, const W: usize> Common<M, W> {
                 return None;
             }
             if let Some(job) = queue.jobs.pop() {
-                self.tell_wanted(&queue);
+                self.update_wanted(&queue);
                 return Some(job);
             }
             queue.waiting += 1;
@@ -216,8 +187,8 @@ impl<M: Model, const W: usize> Common<M, W> {
                 self.end(End::NothingLeft);
                 return None;
             }
-            self.tell_wanted(&queue);
-            queue = self.news.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            self.update_wanted(&queue);
+            queue = self.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
             queue.waiting -= 1;
         }
     }
@@ -225,11 +196,11 @@ impl<M: Model, const W: usize> Common<M, W> {
     fn give(&self, job: Job<W>) {
         let mut queue = lock(&self.queue);
         queue.jobs.push(job);
-        self.tell_wanted(&queue);
-        self.news.notify_one();
+        self.update_wanted(&queue);
+        self.changed.notify_one();
     }
 
-    fn tell_wanted(&self, queue: &Queue<W>) {
+    fn update_wanted(&self, queue: &Queue<W>) {
         self.wanted.store(queue.waiting > queue.jobs.len(), Ordering::Relaxed);
     }
 
@@ -240,14 +211,14 @@ impl<M: Model, const W: usize> Common<M, W> {
             queue.end = Some(end);
         }
         self.ended.store(true, Ordering::Relaxed);
-        self.news.notify_all();
+        self.changed.notify_all();
     }
 }
 
 /// Ends the others when a model panics on this thread: they would wait for its jobs for ever.
-struct Leaving<'a, M: Model, const W: usize>(&'a Common<M, W>);
+struct PanicGuard<'a, M: Model, const W: usize>(&'a Pool<M, W>);
 
-impl<M: Model, const W: usize> Drop for Leaving<'_, M, W> {
+impl<M: Model, const W: usize> Drop for PanicGuard<'_, M, W> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.end(End::Over(Limit::Cancelled));

@@ -9,27 +9,27 @@ use crate::model::{Queue as Fifo, Register};
 
 type Drawn = (Call, Option<Reply>, Time, Time);
 
-fn below(dice: &mut u64, n: u64) -> u64 {
-    *dice ^= *dice << 13;
-    *dice ^= *dice >> 7;
-    *dice ^= *dice << 17;
-    (*dice >> 11) % n
+fn below(rng: &mut u64, n: u64) -> u64 {
+    *rng ^= *rng << 13;
+    *rng ^= *rng >> 7;
+    *rng ^= *rng << 17;
+    (*rng >> 11) % n
 }
 
 /// Overlapping calls, answered as the model does in some order inside their times; then some answers are exchanged,
 /// and some lost.
 fn history<M: Model<Call = Call, Reply = Reply>>(
-    dice: &mut u64,
+    rng: &mut u64,
     model: &M,
     call: fn(&mut u64) -> Call,
     answers: &[Reply],
 ) -> Vec<Drawn> {
-    let count = 6 + below(dice, 12);
+    let count = 6 + below(rng, 12);
     let mut drawn: Vec<(Time, Drawn)> = (0..count)
         .map(|_| {
-            let invoked = below(dice, 24) as Time;
-            let moment = invoked + below(dice, 8) as Time;
-            (moment, (call(dice), None, invoked, moment + below(dice, 8) as Time))
+            let invoked = below(rng, 24) as Time;
+            let moment = invoked + below(rng, 8) as Time;
+            (moment, (call(rng), None, invoked, moment + below(rng, 8) as Time))
         })
         .collect();
     drawn.sort_by_key(|(moment, _)| *moment);
@@ -41,13 +41,13 @@ fn history<M: Model<Call = Call, Reply = Reply>>(
         *reply = Some(answer);
     }
     let mut operations: Vec<Drawn> = drawn.into_iter().map(|(_, operation)| operation).collect();
-    let exchanged = 1 + below(dice, 4);
+    let exchanged = 1 + below(rng, 4);
     for _ in 0..exchanged {
-        let at = below(dice, count) as usize;
-        operations[at].1 = Some(answers[below(dice, answers.len() as u64) as usize].clone());
+        let at = below(rng, count) as usize;
+        operations[at].1 = Some(answers[below(rng, answers.len() as u64) as usize].clone());
     }
     for operation in &mut operations {
-        if below(dice, 3) == 0 {
+        if below(rng, 3) == 0 {
             (operation.1, operation.3) = (None, NEVER);
         }
     }
@@ -101,27 +101,27 @@ fn agree<M: Model>(model: &M, entries: &[Entry<'_, M>], alone: u64, threads: usi
 #[test]
 fn many_threads_say_what_one_says() {
     let register = Register { initial: Value(0) };
-    let call = |dice: &mut u64| match below(dice, 4) {
+    let call = |rng: &mut u64| match below(rng, 4) {
         0 => Call::Read,
-        1 => Call::Write(Value(below(dice, 3) as u32)),
-        _ => Call::Cas { expected: Value(below(dice, 3) as u32), new: Value(below(dice, 3) as u32) },
+        1 => Call::Write(Value(below(rng, 3) as u32)),
+        _ => Call::Cas { expected: Value(below(rng, 3) as u32), new: Value(below(rng, 3) as u32) },
     };
     let value = |number| Reply::Value(Value(number));
     let answers = [value(0), value(1), value(2), Reply::Flag(true), Reply::Flag(false)];
-    let queue_call = |dice: &mut u64| match below(dice, 2) {
+    let queue_call = |rng: &mut u64| match below(rng, 2) {
         0 => Call::Dequeue,
-        _ => Call::Enqueue(Value(1 + below(dice, 3) as u32)),
+        _ => Call::Enqueue(Value(1 + below(rng, 3) as u32)),
     };
     let queue_answers = [value(0), value(1), value(2), value(3)];
     let rounds = if cfg!(debug_assertions) { 300 } else { 5_000 };
     let mut held = [0; 2];
     for seed in 1..=rounds {
-        let mut dice = u64::wrapping_mul(seed, 0x9e37_79b9_7f4a_7c15);
-        let (alone, threads) = (below(&mut dice, 12), 2 + below(&mut dice, 3) as usize);
-        let operations = history(&mut dice, &register, call, &answers);
+        let mut rng = u64::wrapping_mul(seed, 0x9e37_79b9_7f4a_7c15);
+        let (alone, threads) = (below(&mut rng, 12), 2 + below(&mut rng, 3) as usize);
+        let operations = history(&mut rng, &register, call, &answers);
         let story = format!("register, seed {seed}: {operations:?}");
         held[0] += u64::from(agree(&register, &entries(&operations), alone, threads, &story));
-        let operations = history(&mut dice, &Fifo, queue_call, &queue_answers);
+        let operations = history(&mut rng, &Fifo, queue_call, &queue_answers);
         let story = format!("queue, seed {seed}: {operations:?}");
         held[1] += u64::from(agree(&Fifo, &entries(&operations), alone, threads, &story));
     }

@@ -31,7 +31,7 @@ struct ElementSpan {
 
 const NOT_SHOWN: u32 = u32::MAX;
 
-type Lives = HashMap<Value, ElementSpan, foldhash::fast::FixedState>;
+type Lifetimes = HashMap<Value, ElementSpan, foldhash::fast::FixedState>;
 
 /// Operations that change nothing, wherever they stand.
 type Idle = Vec<u32>;
@@ -82,9 +82,9 @@ fn members(operation: &Operation) -> &[Value] {
 }
 
 /// Who added and removed each element.
-fn lives(history: &History, part: &[u32]) -> Result<(Lives, Idle), Checked> {
+fn lives(history: &History, part: &[u32]) -> Result<(Lifetimes, Idle), Checked> {
     let of = |i: u32| &history.operations[i as usize];
-    let (mut lives, mut idle) = (Lives::default(), Idle::new());
+    let (mut lives, mut idle) = (Lifetimes::default(), Idle::new());
     for &i in part {
         match (&of(i).call, &of(i).outcome) {
             (Call::Read, Outcome::Ok(Reply::Done)) => idle.push(i),
@@ -136,7 +136,7 @@ fn lives(history: &History, part: &[u32]) -> Result<(Lives, Idle), Checked> {
 }
 
 /// The reads in order, and whether that is the only one.
-fn reads(history: &History, part: &[u32], lives: &Lives) -> (Vec<u32>, bool) {
+fn reads(history: &History, part: &[u32], lives: &Lifetimes) -> (Vec<u32>, bool) {
     let of = |i: u32| &history.operations[i as usize];
     let mut reads: Vec<u32> =
         part.iter().copied().filter(|&i| matches!(of(i).reply(), Some(Reply::Values(_)))).collect();
@@ -161,7 +161,7 @@ fn reads(history: &History, part: &[u32], lives: &Lives) -> (Vec<u32>, bool) {
 }
 
 /// Whether one read comes before another; `None` where what they show does not tell.
-fn before(history: &History, lives: &Lives, one: u32, other: u32) -> Option<bool> {
+fn before(history: &History, lives: &Lifetimes, one: u32, other: u32) -> Option<bool> {
     let of = |i: u32| &history.operations[i as usize];
     let (shown, others) = (members(of(one)), members(of(other)));
     if shown == others {
@@ -191,7 +191,7 @@ fn before(history: &History, lives: &Lives, one: u32, other: u32) -> Option<bool
 type Conflict = Vec<u32>;
 
 /// An order of all operations with the reads as given.
-fn order(history: &History, reads: &[u32], lives: &Lives, idle: &[u32]) -> Result<Vec<u32>, Conflict> {
+fn order(history: &History, reads: &[u32], lives: &Lifetimes, idle: &[u32]) -> Result<Vec<u32>, Conflict> {
     let of = |i: u32| &history.operations[i as usize];
     let count = reads.len();
     // For each read: the last call that it must come after, and the first completion that it must come before, and whose.
@@ -293,7 +293,7 @@ fn conflict(
 }
 
 /// All operations, gap by gap, and in each by time.
-fn spelt(history: &History, reads: &[u32], lives: &Lives, idle: &[u32], moments: &[Time]) -> Vec<u32> {
+fn spelt(history: &History, reads: &[u32], lives: &Lifetimes, idle: &[u32], moments: &[Time]) -> Vec<u32> {
     let of = |i: u32| &history.operations[i as usize];
     // (gap or read, time, operation): the gap before read p is 2p, the read itself 2p + 1.
     let mut placed: Vec<(usize, Time, u32)> =

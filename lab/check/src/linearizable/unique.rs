@@ -143,7 +143,7 @@ fn see(
     }
 }
 
-/// The block of a value and its depth in the chain; `None` if the chain is a circle.
+/// The block of a value and its depth in the chain; `None` if the chain is a cycle.
 fn block_of(history: &History, values: &mut Values, value: Value, blocks: &mut u32) -> Option<(u32, u32)> {
     let mut chain = Vec::new();
     let mut at = value;

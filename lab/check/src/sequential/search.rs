@@ -73,7 +73,7 @@ struct Search<'a> {
     no_goods: Vec<Vec<Pair>>,
     no_goods_of: HashMap<Op, Vec<u32>, foldhash::fast::FixedState>,
     learnt_pairs: usize,
-    /// Sessions that may be able to go on.
+    /// Sessions that may be able to continue.
     awake: Vec<u32>,
     is_awake: Vec<bool>,
 }
@@ -317,15 +317,15 @@ impl<'a> Search<'a> {
         self.wake_all();
     }
 
-    /// The choices of a waiting circle with few of them. Every session that is not finished waits, so there is a circle.
+    /// The choices of a waiting cycle with few of them. Every session that is not finished waits, so there is a cycle.
     fn contradiction(&self) -> Vec<Pair> {
         let waits: Vec<Vec<Wait>> = (0..self.at.len()).map(|session| self.waits(session)).collect();
         let mut best: Option<Vec<Pair>> = None;
         for start in 0..waits.len() {
-            if let Some(circle) = circle_through(&waits, start)
-                && best.as_ref().is_none_or(|best| circle.len() < best.len())
+            if let Some(cycle) = cycle_through(&waits, start)
+                && best.as_ref().is_none_or(|best| cycle.len() < best.len())
             {
-                best = Some(circle);
+                best = Some(cycle);
             }
         }
         best.expect("every session that is not finished waits for one that is not finished")
@@ -377,8 +377,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// The choices of a circle through one session, found breadth first by their number.
-fn circle_through(waits: &[Vec<Wait>], start: usize) -> Option<Vec<Pair>> {
+/// The choices of a cycle through one session, found breadth first by their number.
+fn cycle_through(waits: &[Vec<Wait>], start: usize) -> Option<Vec<Pair>> {
     let mut cost = vec![usize::MAX; waits.len()];
     let mut came: Vec<Option<(usize, usize)>> = vec![None; waits.len()];
     let mut queue = VecDeque::from([(0, start)]);

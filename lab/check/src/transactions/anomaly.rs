@@ -125,16 +125,16 @@ impl Contradiction {
 }
 
 /// Why the facts cannot be extracted.
-pub(super) enum Trouble {
+pub(super) enum FactsError {
     /// The answers contradict each other at every level.
     Contradiction(Contradiction),
     /// What was read does not say enough.
     Unclear(&'static str),
 }
 
-impl From<Contradiction> for Trouble {
-    fn from(contradiction: Contradiction) -> Trouble {
-        Trouble::Contradiction(contradiction)
+impl From<Contradiction> for FactsError {
+    fn from(contradiction: Contradiction) -> FactsError {
+        FactsError::Contradiction(contradiction)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The isolation levels in one sentence, and drawn as a partial order.
 
-use crate::explain;
+use crate::explain::summary::headline;
 use crate::history::History;
 use crate::verdict::{Finding, Level, Report, Verdict};
 
@@ -44,7 +44,7 @@ pub fn brief(history: &History, report: &Report) -> String {
     };
     match next(report) {
         Some(Finding { level, verdict: Verdict::Violated(evidence), .. }) => {
-            let (title, why) = (level.title_in(history.model), explain::headline(history, *level, evidence));
+            let (title, why) = (level.title_in(history.model), headline(history, *level, evidence));
             let all = report.decided(Level::Linearizable) == Some(false) && *level != Level::Linearizable;
             match (all, holds.is_empty()) {
                 (true, true) => format!("not linearizable, and not even {title}: {why}"),

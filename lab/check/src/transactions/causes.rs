@@ -6,11 +6,11 @@
 
 use std::collections::VecDeque;
 
-use super::circle;
 use super::facts::{Facts, INITIAL};
 use super::pairs::{NONE, Pairs};
 use super::rows::Rows;
-use super::search::Searched;
+use super::search::SearchOutcome;
+use super::short_cycle;
 use crate::budget::Budget;
 use crate::history::History;
 
@@ -33,8 +33,12 @@ struct Writers {
 }
 
 impl<'a> Causes<'a> {
-    /// From the pairs that make causality; a circle of them is a contradiction.
-    pub(super) fn new(facts: &'a Facts, moments: u32, pairs: &[(u32, u32)]) -> Result<Causes<'a>, Searched> {
+    /// From the pairs that make causality; a cycle of them is a contradiction.
+    pub(super) fn new(
+        facts: &'a Facts,
+        moments: u32,
+        pairs: &[(u32, u32)],
+    ) -> Result<Causes<'a>, SearchOutcome> {
         let after = Rows::new(moments as usize, pairs.iter().copied());
         let before = earlier_of(moments, pairs);
         let mut waiting: Vec<u32> = (0..moments).map(|moment| before.row(moment).len() as u32).collect();
@@ -52,9 +56,9 @@ impl<'a> Causes<'a> {
         if order.len() < moments as usize {
             let left: Vec<u32> = (0..moments).filter(|&moment| waiting[moment as usize] > 0).collect();
             let count = facts.len() as u32;
-            let mut circle = circle::shortest(moments, pairs, &left, |moment| u32::from(moment < count));
-            circle.retain(|moment| *moment < count);
-            return Err(Searched::Contradiction(circle));
+            let mut cycle = short_cycle::shortest(moments, pairs, &left, |moment| u32::from(moment < count));
+            cycle.retain(|moment| *moment < count);
+            return Err(SearchOutcome::Contradiction(cycle));
         }
         Ok(Causes { facts, before, after, order })
     }
@@ -66,7 +70,7 @@ impl<'a> Causes<'a> {
         shown: &Rows<(u32, u32)>,
         budget: &Budget<'_>,
         pairs: &mut Pairs,
-    ) -> Result<(), Searched> {
+    ) -> Result<(), SearchOutcome> {
         let facts = self.facts;
         let count = facts.len();
         let (chain, chains) = chains(history, facts);
@@ -80,7 +84,7 @@ impl<'a> Causes<'a> {
             if done % LOOK_EVERY == 0
                 && let Some(limit) = budget.over((done * chains / 16) as u64, 4 * chains * made)
             {
-                return Err(Searched::Exhausted(limit, done));
+                return Err(SearchOutcome::Exhausted(limit, done));
             }
             let mut clock = spare.pop().unwrap_or_else(|| {
                 made += 1;
@@ -102,7 +106,7 @@ impl<'a> Causes<'a> {
                     };
                     for writer in writers.known(read.key, &clock, seen) {
                         match read.from {
-                            INITIAL => return Err(Searched::Contradiction(self.way(writer, moment))),
+                            INITIAL => return Err(SearchOutcome::Contradiction(self.way(writer, moment))),
                             from => pairs.add(writer, from, moment),
                         }
                     }

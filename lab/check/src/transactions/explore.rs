@@ -1,13 +1,9 @@
 //! Judges a level for one history, and where several writes explain a read, tries each of them.
-//!
-//! This file and `timely` call each other: `timely` looks for the order, and where real time and replies contradict each
-//! other there, it has the few transactions in the contradiction judged by themselves.
 
-use hashbrown::HashSet;
-
-use super::anomaly::Trouble;
-use super::facts::{Choice, Chosen, Facts, INITIAL};
-use super::search::Searched;
+use super::anomaly::FactsError;
+use super::facts::{Choice, Chosen, Facts};
+use super::piece::with_sources;
+use super::search::SearchOutcome;
 use super::{timely, weak};
 use crate::budget::Budget;
 use crate::history::History;
@@ -33,8 +29,8 @@ pub(super) enum Outcome {
 pub(super) fn breaks(history: &History, level: Level) -> bool {
     let budget = Budget { steps_max: PIECE_STEPS_MAX, ..Budget::default() };
     match Facts::of(history, &Chosen::default()) {
-        Err(Trouble::Contradiction(_)) => true,
-        Err(Trouble::Unclear(_)) => false,
+        Err(FactsError::Contradiction(_)) => true,
+        Err(FactsError::Unclear(_)) => false,
         Ok(facts) if facts.unrepeatable.is_some() && level != Level::ReadCommitted => true,
         Ok(facts) => matches!(explore(history, &facts, level, &budget), Outcome::Violated(_)),
     }
@@ -58,19 +54,19 @@ fn explore_from(
         Level::ReadCommitted | Level::ReadAtomic | Level::Causal => {
             weak::check(history, facts, level, budget)
         }
-        _ => timely::find(history, facts, level, budget),
+        _ => timely::find(history, facts, level, budget, breaks),
     };
     let transactions = match found {
-        Searched::Order(order) => {
+        SearchOutcome::Order(order) => {
             return Outcome::Holds(
                 order.iter().map(|transaction| facts.position[*transaction as usize]).collect(),
             );
         }
-        Searched::Exhausted(limit, steps) => {
+        SearchOutcome::Exhausted(limit, steps) => {
             let progress = format!("{steps} steps into an order of {} transactions", facts.len());
             return Outcome::Unknown(Exhausted { limit, progress });
         }
-        Searched::Contradiction(transactions) => transactions,
+        SearchOutcome::Contradiction(transactions) => transactions,
     };
     let mut positions = with_sources(facts, transactions);
     let open = |choice: &&Choice| {
@@ -101,45 +97,4 @@ fn explore_from(
     positions.sort_unstable();
     positions.dedup();
     unknown.map_or(Outcome::Violated(positions), Outcome::Unknown)
-}
-
-/// The positions of some transactions, and of those that the proof needs: the writers of their reads, the
-/// readers of unknown outcomes, and the reads that show the order of a list.
-pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
-    let mut all: HashSet<u32, foldhash::fast::FixedState> = transactions.iter().copied().collect();
-    let mut positions: Vec<u32> = Vec::new();
-    for &transaction in &transactions {
-        for read in facts.reads.row(transaction) {
-            all.extend(Some(read.from).filter(|from| *from != INITIAL));
-            let choices = facts.choices.iter().filter(|choice| {
-                choice.read.0 == facts.position[transaction as usize] && choice.read.1 == read.key
-            });
-            positions
-                .extend(choices.flat_map(|choice| choice.writers.iter().copied()).filter(|i| *i != INITIAL));
-        }
-    }
-    for list in &facts.lists {
-        if !list.order.is_empty() && transactions.iter().any(|writer| facts.wrote(*writer, list.key)) {
-            all.insert(list.longest_by);
-        }
-    }
-    let adrift: Vec<u32> =
-        all.iter().copied().filter(|transaction| facts.adrift[*transaction as usize]).collect();
-    if !adrift.is_empty() {
-        for reader in 0..facts.len() as u32 {
-            let saw = facts.reads.row(reader).iter().any(|read| adrift.contains(&read.from));
-            if saw {
-                all.insert(reader);
-            }
-        }
-        for list in &facts.lists {
-            if list.order.iter().any(|writer| adrift.contains(writer)) {
-                all.insert(list.longest_by);
-            }
-        }
-    }
-    positions.extend(all.iter().map(|transaction| facts.position[*transaction as usize]));
-    positions.sort_unstable();
-    positions.dedup();
-    positions
 }

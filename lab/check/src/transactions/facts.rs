@@ -15,9 +15,9 @@
 
 use hashbrown::HashMap;
 
-use super::anomaly::{Anomaly, Contradiction, Trouble};
+use super::anomaly::{Anomaly, Contradiction, FactsError};
 use super::rows::Rows;
-use super::written::{Fate, NONE, Written};
+use super::written::{NONE, WriteStatus, Written};
 use crate::history::{AccessKind, History, Key, Value};
 
 /// The writer of what was there at first.
@@ -55,7 +55,7 @@ pub(super) struct Choice {
 /// The writers chosen for reads that several writes explain, by reader, key and value.
 pub(super) type Chosen = HashMap<(u32, u32, Value), u32, foldhash::fast::FixedState>;
 
-/// The extracted facts. Transactions are numbered anew, in the history's order, without those that did not
+/// The extracted facts. Transactions are numbered again, in the history's order, without those that did not
 /// happen.
 #[derive(Debug)]
 pub(super) struct Facts {
@@ -87,7 +87,7 @@ struct Longest<'a> {
 
 /// A transaction's own changes to a key so far; valid only with its stamp.
 #[derive(Clone, Copy)]
-struct Own {
+struct OwnWrites {
     stamp: u32,
     /// The last value written, for a register.
     value: Value,
@@ -101,7 +101,7 @@ struct Reader<'a> {
     history: &'a History,
     written: Written,
     chosen: &'a Chosen,
-    own: Vec<Own>,
+    own: Vec<OwnWrites>,
     lists: Vec<Longest<'a>>,
     /// `(reader, read)`, both ends as positions in the history.
     reads: Vec<(u32, Read)>,
@@ -111,10 +111,10 @@ struct Reader<'a> {
 
 impl Facts {
     /// Goes through a history, with writers chosen for reads that several writes explain; where none is chosen the latest is taken.
-    pub(super) fn of(history: &History, chosen: &Chosen) -> Result<Facts, Trouble> {
+    pub(super) fn of(history: &History, chosen: &Chosen) -> Result<Facts, FactsError> {
         let written = Written::of(history)?;
         let keys = history.keys.len();
-        let own = Own { stamp: NONE, value: Value::NIL, appended: 0, seen: None };
+        let own = OwnWrites { stamp: NONE, value: Value::NIL, appended: 0, seen: None };
         let mut reader = Reader {
             history,
             chosen,
@@ -149,12 +149,12 @@ impl Facts {
 }
 
 impl<'a> Reader<'a> {
-    fn transaction(&mut self, i: u32) -> Result<(), Trouble> {
+    fn transaction(&mut self, i: u32) -> Result<(), FactsError> {
         let history = self.history;
         for access in history.accesses(i) {
             let key = access.key.0;
             if self.own[key as usize].stamp != i {
-                self.own[key as usize] = Own { stamp: i, value: Value::NIL, appended: 0, seen: None };
+                self.own[key as usize] = OwnWrites { stamp: i, value: Value::NIL, appended: 0, seen: None };
             }
             let own = &mut self.own[key as usize];
             match &access.kind {
@@ -171,13 +171,13 @@ impl<'a> Reader<'a> {
                 AccessKind::Read(Some(value)) if !self.written.is_list(key) => {
                     self.register(i, key, *value)?;
                 }
-                _ => return Err(Trouble::Unclear("one key is read as a list and as a register")),
+                _ => return Err(FactsError::Unclear("one key is read as a list and as a register")),
             }
         }
         Ok(())
     }
 
-    fn register(&mut self, i: u32, key: u32, value: Value) -> Result<(), Trouble> {
+    fn register(&mut self, i: u32, key: u32, value: Value) -> Result<(), FactsError> {
         let own = self.own[key as usize];
         if own.appended > 0 {
             if own.value == value {
@@ -190,14 +190,16 @@ impl<'a> Reader<'a> {
         let mut other = None;
         for write in self.written.of_value(key, value) {
             match write.fate {
-                Fate::Final if write.by != i => match first {
+                WriteStatus::Final if write.by != i => match first {
                     None => first = Some(write.by),
                     Some(first) if rest.is_empty() => rest = vec![first, write.by],
                     Some(_) => rest.push(write.by),
                 },
                 _ if write.by == i => other = other.or(Some((Anomaly::FutureRead, i))),
-                Fate::Final | Fate::Overwritten => other = Some((Anomaly::Intermediate, write.by)),
-                Fate::Failed => other = Some((Anomaly::Aborted, write.by)),
+                WriteStatus::Final | WriteStatus::Overwritten => {
+                    other = Some((Anomaly::Intermediate, write.by))
+                }
+                WriteStatus::Failed => other = Some((Anomaly::Aborted, write.by)),
             }
         }
         let Some(mut from) = first else {
@@ -235,7 +237,7 @@ impl<'a> Reader<'a> {
         self.reads.push((i, Read { key, from }));
     }
 
-    fn list(&mut self, i: u32, key: u32, list: &'a [Value]) -> Result<(), Trouble> {
+    fn list(&mut self, i: u32, key: u32, list: &'a [Value]) -> Result<(), FactsError> {
         let known = &mut self.lists[key as usize];
         let (short, long) =
             if list.len() > known.list.len() { (known.list, list) } else { (list, known.list) };
@@ -272,11 +274,11 @@ impl<'a> Reader<'a> {
     }
 
     /// Who appended the last element that a read saw of others.
-    fn writer(&self, i: u32, key: u32, value: Value) -> Result<u32, Trouble> {
-        let mut writes = self.written.of_value(key, value).filter(|write| write.fate != Fate::Failed);
+    fn writer(&self, i: u32, key: u32, value: Value) -> Result<u32, FactsError> {
+        let mut writes = self.written.of_value(key, value).filter(|write| write.fate != WriteStatus::Failed);
         match (writes.next(), writes.next()) {
-            (Some(_), Some(_)) => Err(Trouble::Unclear("an element was appended twice")),
-            (Some(write), None) if write.fate == Fate::Final => Ok(write.by),
+            (Some(_), Some(_)) => Err(FactsError::Unclear("an element was appended twice")),
+            (Some(write), None) if write.fate == WriteStatus::Final => Ok(write.by),
             (Some(write), None) => Err(Contradiction::new(Anomaly::Intermediate, &[i, write.by], key).into()),
             (None, _) => {
                 let failed = self.written.of_value(key, value).next();
@@ -287,15 +289,16 @@ impl<'a> Reader<'a> {
     }
 
     /// The order of a list's appends, as positions in the history.
-    fn order(&self, key: u32) -> Result<Vec<u32>, Trouble> {
+    fn order(&self, key: u32) -> Result<Vec<u32>, FactsError> {
         let known = &self.lists[key as usize];
         let mut order = Vec::with_capacity(known.list.len());
         let mut seen: HashMap<Value, (), foldhash::fast::FixedState> = HashMap::default();
         for value in known.list {
-            let mut writes = self.written.of_value(key, *value).filter(|write| write.fate != Fate::Failed);
+            let mut writes =
+                self.written.of_value(key, *value).filter(|write| write.fate != WriteStatus::Failed);
             let (first, second) = (writes.next(), writes.next());
             if second.is_some() {
-                return Err(Trouble::Unclear("an element was appended twice"));
+                return Err(FactsError::Unclear("an element was appended twice"));
             }
             let Some(write) = first else {
                 let failed = self.written.of_value(key, *value).next();
@@ -311,7 +314,7 @@ impl<'a> Reader<'a> {
         Ok(order)
     }
 
-    fn finish(mut self) -> Result<Facts, Trouble> {
+    fn finish(mut self) -> Result<Facts, FactsError> {
         let history = self.history;
         let mut orders = Vec::new();
         for key in 0..self.lists.len() as u32 {

@@ -2,10 +2,10 @@
 //!
 //! It checks the levels of [`Level::TRANSACTIONS`], which are defined there. All of them require an order that
 //! explains the reads, and such an order exists exactly if the required precedences have no cycle. The modules:
-//! - `facts` (with `written`): what the replies prove; `net`: the resulting precedences at a level
+//! - `facts` (with `written`): what the replies prove; `precedence`: the resulting precedences at a level
 //! - `explore`: judges one level, with every explanation of the reads
 //! - `weak` (with `causes`): read committed, read atomic and causal, which need no search
-//! - `search` (with `timely`, `schedule`, `order` and `circle`): snapshot isolation and serializability, for
+//! - `search` (with `timely`, `schedule`, `order` and `short_cycle`): snapshot isolation and serializability, for
 //!   which the order of writes may have to be searched
 //! - `piece`: the smallest part that still violates a level; `relations` and `anomaly`: its cycle and name;
 //!   `words`, `contradiction`, `phrases` and `brief`: its explanation
@@ -15,25 +15,25 @@
 //! A list-append history contains its order of writes, so only unread appends need a search. Transactions name
 //! the items that they touch; predicates are left out.
 
-mod anomaly;
+pub(crate) mod anomaly;
 pub(crate) mod bank;
 mod brief;
 mod causes;
-mod circle;
 mod contradiction;
 mod explore;
 mod facts;
 mod ledger;
-mod net;
 mod order;
 mod pairs;
 mod phrases;
 mod piece;
+mod precedence;
 mod reach;
 mod relations;
 mod rows;
 mod schedule;
 mod search;
+mod short_cycle;
 pub(crate) mod single;
 mod timely;
 mod timeouts;
@@ -49,7 +49,7 @@ use crate::history::{Clock, History};
 use crate::verdict::{Evidence, Exhausted, Level, Limit, Verdict, Witness};
 
 pub use anomaly::Anomaly;
-use anomaly::{Contradiction, Trouble};
+use anomaly::{Contradiction, FactsError};
 pub use brief::{branch, brief, next};
 use explore::{Outcome, breaks, explore};
 use facts::{Chosen, Facts};
@@ -76,7 +76,7 @@ pub const ALGORITHM: &str = "dependencies";
 pub struct Judge<'a, 'b> {
     history: &'a History,
     budget: Budget<'b>,
-    facts: Result<Facts, Trouble>,
+    facts: Result<Facts, FactsError>,
     /// Pieces that broke some level, and so may break the next.
     pieces: Vec<Piece>,
 }
@@ -95,8 +95,8 @@ impl<'a, 'b> Judge<'a, 'b> {
             return Verdict::Unknown(Exhausted { limit: Limit::NoSharedClock, progress });
         }
         match &self.facts {
-            Err(Trouble::Contradiction(found)) => return Verdict::Violated(self.contradiction(found)),
-            Err(Trouble::Unclear(why)) => {
+            Err(FactsError::Contradiction(found)) => return Verdict::Violated(self.contradiction(found)),
+            Err(FactsError::Unclear(why)) => {
                 let limit = Limit::AmbiguousReads;
                 return Verdict::Unknown(Exhausted { limit, progress: (*why).to_string() });
             }
@@ -138,15 +138,15 @@ impl<'a, 'b> Judge<'a, 'b> {
         };
         let mut cycle = Vec::new();
         let reason = match Facts::of(&piece.history, &Chosen::default()) {
-            Err(Trouble::Contradiction(found)) => Some(told(&found)),
+            Err(FactsError::Contradiction(found)) => Some(told(&found)),
             Ok(Facts { unrepeatable: Some(found), .. }) if level != Level::ReadCommitted => {
                 Some(told(&found))
             }
-            Ok(facts) => piece.cycle(self.history, &facts, level).map(|(reason, edges)| {
+            Ok(facts) => relations::describe(&piece, self.history, &facts, level).map(|(reason, edges)| {
                 cycle = edges;
                 reason
             }),
-            Err(Trouble::Unclear(_)) => None,
+            Err(FactsError::Unclear(_)) => None,
         };
         let reason = reason.unwrap_or_else(|| sentence::no_order(self.history, &piece.origin));
         let operations = piece.origin.clone();

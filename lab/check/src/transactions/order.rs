@@ -10,7 +10,7 @@ use super::rows::Rows;
 const NONE: u32 = u32::MAX;
 
 /// An added edge.
-struct Added {
+struct AddedEdge {
     from: u32,
     to: u32,
     next_out: u32,
@@ -21,7 +21,7 @@ struct Added {
 struct Pairs {
     out: Rows<u32>,
     into: Rows<u32>,
-    added: Vec<Added>,
+    added: Vec<AddedEdge>,
     added_out: Vec<u32>,
     added_into: Vec<u32>,
 }
@@ -31,11 +31,11 @@ impl Pairs {
         let at = self.added.len() as u32;
         let next_out = std::mem::replace(&mut self.added_out[from as usize], at);
         let next_into = std::mem::replace(&mut self.added_into[to as usize], at);
-        self.added.push(Added { from, to, next_out, next_into });
+        self.added.push(AddedEdge { from, to, next_out, next_into });
     }
 
     fn take_back(&mut self) {
-        let Some(Added { from, to, next_out, next_into }) = self.added.pop() else { return };
+        let Some(AddedEdge { from, to, next_out, next_into }) = self.added.pop() else { return };
         self.added_out[from as usize] = next_out;
         self.added_into[to as usize] = next_into;
     }
@@ -74,14 +74,15 @@ pub(super) struct Order {
 
 /// A path that forbids an edge.
 #[derive(Debug, Default)]
-pub(super) struct Way {
+pub(super) struct BlockingPath {
     pub(super) moments: Vec<u32>,
     /// The added pairs on it.
     pub(super) added: Vec<u32>,
 }
 
 impl Order {
-    /// An order along the pairs, as `schedule` makes it from what comes after and before each moment; or what lies on their circles.
+    /// An order along the pairs, as `schedule` makes it from what comes after and before each moment; or what lies on
+    /// their cycles.
     pub(super) fn new(
         moments: u32,
         edges: &[(u32, u32)],
@@ -92,7 +93,7 @@ impl Order {
         let into = Rows::new(count, edges.iter().map(|&(from, to)| (to, from)));
         let place = schedule(&out, &into);
         if place.contains(&NONE) {
-            return Err(on_circles(&out, &into, &place));
+            return Err(on_cycles(&out, &into, &place));
         }
         let (added_out, added_into) = (vec![NONE; count], vec![NONE; count]);
         Ok(Order {
@@ -110,15 +111,15 @@ impl Order {
         self.place[moment as usize]
     }
 
-    /// How many pairs were added and not taken back.
+    /// How many pairs were added and not rolled back.
     pub(super) fn added(&self) -> u32 {
         self.pairs.added.len() as u32
     }
 
     /// Adds a pair; refused with the way back from `to` to `from` if there is one.
-    pub(super) fn add(&mut self, from: u32, to: u32) -> Result<(), Way> {
+    pub(super) fn add(&mut self, from: u32, to: u32) -> Result<(), BlockingPath> {
         if from == to {
-            return Err(Way { moments: vec![from], added: Vec::new() });
+            return Err(BlockingPath { moments: vec![from], added: Vec::new() });
         }
         if self.place(from) > self.place(to) {
             let after = self.after(to, from)?;
@@ -144,7 +145,7 @@ impl Order {
     }
 
     /// Everything after `start` that lies before `end`; or the way from `start` to `end`.
-    fn after(&mut self, start: u32, end: u32) -> Result<Vec<u32>, Way> {
+    fn after(&mut self, start: u32, end: u32) -> Result<Vec<u32>, BlockingPath> {
         let (mut found, limit) = (self.search(start), self.place(end));
         let mut at = 0;
         while let Some(&moment) = found.get(at) {
@@ -165,8 +166,8 @@ impl Order {
         Ok(found)
     }
 
-    fn way(&self, start: u32, end: u32) -> Way {
-        let mut way = Way { moments: vec![end], added: Vec::new() };
+    fn way(&self, start: u32, end: u32) -> BlockingPath {
+        let mut way = BlockingPath { moments: vec![end], added: Vec::new() };
         let mut at = end;
         while at != start {
             let (before, by) = self.parent[at as usize];
@@ -208,7 +209,7 @@ impl Order {
     }
 }
 
-/// The place of each moment in some order; `NONE` for those on or behind a circle.
+/// The place of each moment in some order; `NONE` for those on or behind a cycle.
 pub(super) fn any_order(out: &Rows<u32>, into: &Rows<u32>) -> Vec<u32> {
     let moments = out.len() as u32;
     let mut waiting: Vec<u32> = (0..moments).map(|moment| into.row(moment).len() as u32).collect();
@@ -228,8 +229,8 @@ pub(super) fn any_order(out: &Rows<u32>, into: &Rows<u32>) -> Vec<u32> {
     place
 }
 
-/// The moments that were not placed, without those that only lie behind a circle.
-fn on_circles(out: &Rows<u32>, into: &Rows<u32>, place: &[u32]) -> Vec<u32> {
+/// The moments that were not placed, without those that only lie behind a cycle.
+fn on_cycles(out: &Rows<u32>, into: &Rows<u32>, place: &[u32]) -> Vec<u32> {
     let mut left: Vec<bool> = place.iter().map(|place| *place == NONE).collect();
     let of =
         |moment: u32, left: &[bool]| out.row(moment).iter().filter(|later| left[**later as usize]).count();

@@ -7,11 +7,8 @@
 
 use hashbrown::{HashMap, HashSet};
 
-use super::facts::Facts;
-use super::relations::{self, Cycle};
-use super::words;
-use crate::history::{Access, AccessKind, Call, History, Key, Operation, Outcome, Reply, Table, Time, Value};
-use crate::verdict::{Edge, Level};
+use super::facts::{Facts, INITIAL};
+use crate::history::{Access, AccessKind, Call, History, Key, Operation, Outcome, Reply, Table, Value};
 
 /// How many accesses all trials together may look at.
 const WORK_MAX: usize = 2_000_000;
@@ -121,22 +118,6 @@ impl Piece {
         )
     }
 
-    /// The sentence for the cycle that violates a level, and its steps as positions in the `whole` history.
-    pub(super) fn cycle(&self, whole: &History, facts: &Facts, level: Level) -> Option<(String, Vec<Edge>)> {
-        let committed: Vec<Time> = self.origin.iter().map(|&i| committed_by(whole, i)).collect();
-        let Cycle { steps: mut cycle, needs_time } =
-            relations::cycle(&self.history, facts, level, &committed)?;
-        let origin = |transaction: u32| self.origin[facts.position[transaction as usize] as usize];
-        for step in &mut cycle {
-            (step.before, step.after) = (origin(step.before), origin(step.after));
-            step.key = step.key.map(|key| self.keys[key.0 as usize]);
-        }
-        let notes = [(needs_time, words::AS_WRITTEN), (!facts.choices.is_empty(), words::AMBIGUOUS)];
-        let note: String = notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect();
-        let edges = cycle.iter().map(|step| Edge { before: step.before, after: step.after, why: step.why });
-        Some((words::describe(whole, &cycle, &note)?, edges.collect()))
-    }
-
     /// Removes transactions, many at once, for as long as the rest violates. The result depends on what is tried
     /// first, so a large one is reduced from the other end as well. The remaining transactions keep all their
     /// accesses, which the name of the anomaly depends on.
@@ -181,31 +162,6 @@ impl Piece {
         }
         self
     }
-}
-
-/// When a transaction had certainly taken effect: at its reply, or after a timeout when it had been read.
-fn committed_by(history: &History, i: u32) -> Time {
-    let mut by = history.operations[i as usize].completed;
-    if !history.operations[i as usize].is_unknown() {
-        return by;
-    }
-    let is_own = |key: Key, value: &Value| {
-        history.accesses(i).contains(&Access { key, kind: AccessKind::Write(*value) })
-    };
-    let reads_own = |access: &Access| match &access.kind {
-        AccessKind::Read(value) => value.iter().any(|value| is_own(access.key, value)),
-        // A list shows the order of its appends by itself.
-        _ => false,
-    };
-    for (later, operation) in history.operations.iter().enumerate().skip(i as usize + 1) {
-        if operation.invoked > by {
-            break;
-        }
-        if operation.is_ok() && history.accesses(later as u32).iter().any(reads_own) {
-            by = by.min(operation.completed);
-        }
-    }
-    by
 }
 
 fn size(operation: &Operation) -> usize {
@@ -259,7 +215,7 @@ fn silence(operations: &mut [Operation], before: &Count) {
     }
 }
 
-/// Numbers the few keys of a piece anew, so that nothing is as large as the whole.
+/// Numbers the few keys of a piece again, so that nothing is as large as the whole.
 fn rename(piece: &mut History) -> Vec<Key> {
     let names = std::mem::take(&mut piece.keys);
     let mut keys = Table::default();
@@ -284,4 +240,45 @@ fn rename(piece: &mut History) -> Vec<Key> {
     }
     piece.keys = keys;
     old
+}
+
+/// The positions of some transactions, and of those that the proof needs: the writers of their reads, the
+/// readers of unknown outcomes, and the reads that show the order of a list.
+pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
+    let mut all: HashSet<u32, foldhash::fast::FixedState> = transactions.iter().copied().collect();
+    let mut positions: Vec<u32> = Vec::new();
+    for &transaction in &transactions {
+        for read in facts.reads.row(transaction) {
+            all.extend(Some(read.from).filter(|from| *from != INITIAL));
+            let choices = facts.choices.iter().filter(|choice| {
+                choice.read.0 == facts.position[transaction as usize] && choice.read.1 == read.key
+            });
+            positions
+                .extend(choices.flat_map(|choice| choice.writers.iter().copied()).filter(|i| *i != INITIAL));
+        }
+    }
+    for list in &facts.lists {
+        if !list.order.is_empty() && transactions.iter().any(|writer| facts.wrote(*writer, list.key)) {
+            all.insert(list.longest_by);
+        }
+    }
+    let adrift: Vec<u32> =
+        all.iter().copied().filter(|transaction| facts.adrift[*transaction as usize]).collect();
+    if !adrift.is_empty() {
+        for reader in 0..facts.len() as u32 {
+            let saw = facts.reads.row(reader).iter().any(|read| adrift.contains(&read.from));
+            if saw {
+                all.insert(reader);
+            }
+        }
+        for list in &facts.lists {
+            if list.order.iter().any(|writer| adrift.contains(writer)) {
+                all.insert(list.longest_by);
+            }
+        }
+    }
+    positions.extend(all.iter().map(|transaction| facts.position[*transaction as usize]));
+    positions.sort_unstable();
+    positions.dedup();
+    positions
 }

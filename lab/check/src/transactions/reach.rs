@@ -6,7 +6,8 @@
 
 use hashbrown::HashMap;
 
-use crate::guarantees::{evidence, quoted, who};
+use crate::evidence::{evidence, who};
+use crate::explain::words::quoted;
 use crate::history::{Call, History, Key, Outcome, Reply, Time};
 use crate::verdict::Evidence;
 

@@ -14,9 +14,11 @@ use std::cell::OnceCell;
 use super::anomaly::{Anomaly, Step, of_cycle};
 use super::explore::breaks;
 use super::facts::{Facts, INITIAL, Read};
-use super::net::sessions;
-use crate::history::{Clock, History, Key, Time};
-use crate::verdict::{Level, Why};
+use super::piece::Piece;
+use super::precedence::sessions;
+use super::words;
+use crate::history::{Access, AccessKind, Clock, History, Key, Time, Value};
+use crate::verdict::{Edge, Level, Why};
 
 /// Above so many transactions no cycle is looked for.
 const TRANSACTIONS_MAX: usize = 64;
@@ -98,14 +100,59 @@ struct Relations<'a> {
 }
 
 /// A cycle that a level forbids.
-pub(super) struct Cycle {
-    pub(super) steps: Vec<Step>,
+struct Cycle {
+    steps: Vec<Step>,
     /// Whether another order of versions, against real time or sessions, avoids its anomaly.
-    pub(super) needs_time: bool,
+    needs_time: bool,
+}
+
+/// The sentence for the cycle with which a piece violates a level, and its steps as positions in the `whole` history.
+pub(super) fn describe(
+    piece: &Piece,
+    whole: &History,
+    facts: &Facts,
+    level: Level,
+) -> Option<(String, Vec<Edge>)> {
+    let committed: Vec<Time> = piece.origin.iter().map(|&i| committed_by(whole, i)).collect();
+    let Cycle { mut steps, needs_time } = cycle(&piece.history, facts, level, &committed)?;
+    let origin = |transaction: u32| piece.origin[facts.position[transaction as usize] as usize];
+    for step in &mut steps {
+        (step.before, step.after) = (origin(step.before), origin(step.after));
+        step.key = step.key.map(|key| piece.keys[key.0 as usize]);
+    }
+    let notes = [(needs_time, words::AS_WRITTEN), (!facts.choices.is_empty(), words::AMBIGUOUS)];
+    let note: String = notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect();
+    let edges = steps.iter().map(|step| Edge { before: step.before, after: step.after, why: step.why });
+    Some((words::describe(whole, &steps, &note)?, edges.collect()))
+}
+
+/// When a transaction had certainly taken effect: at its reply, or after a timeout when it had been read.
+fn committed_by(history: &History, i: u32) -> Time {
+    let mut by = history.operations[i as usize].completed;
+    if !history.operations[i as usize].is_unknown() {
+        return by;
+    }
+    let is_own = |key: Key, value: &Value| {
+        history.accesses(i).contains(&Access { key, kind: AccessKind::Write(*value) })
+    };
+    let reads_own = |access: &Access| match &access.kind {
+        AccessKind::Read(value) => value.iter().any(|value| is_own(access.key, value)),
+        // A list shows the order of its appends by itself.
+        _ => false,
+    };
+    for (later, operation) in history.operations.iter().enumerate().skip(i as usize + 1) {
+        if operation.invoked > by {
+            break;
+        }
+        if operation.is_ok() && history.accesses(later as u32).iter().any(reads_own) {
+            by = by.min(operation.completed);
+        }
+    }
+    by
 }
 
 /// The shortest cycle that the level forbids. `committed`: by when each operation had certainly taken effect.
-pub(super) fn cycle(history: &History, facts: &Facts, level: Level, committed: &[Time]) -> Option<Cycle> {
+fn cycle(history: &History, facts: &Facts, level: Level, committed: &[Time]) -> Option<Cycle> {
     let count = facts.len();
     if count > TRANSACTIONS_MAX {
         return None;

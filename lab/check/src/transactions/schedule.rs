@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::facts::{Facts, INITIAL};
-use super::net::{Net, ReadsOfKey, Shape};
+use super::precedence::{PrecedenceGraph, ReadsOfKey, Shape};
 use super::rows::Rows;
 
 const NONE: u32 = u32::MAX;
@@ -30,7 +30,7 @@ struct Cell {
 
 struct Schedule<'a> {
     facts: &'a Facts,
-    net: &'a Net,
+    graph: &'a PrecedenceGraph,
     /// The readers of each key, by writer.
     reads: &'a ReadsOfKey,
     cells: Vec<Cell>,
@@ -41,10 +41,10 @@ struct Schedule<'a> {
     stuck: BinaryHeap<Reverse<(i64, u32)>>,
 }
 
-/// The place of each moment; `NONE` for those on or behind a circle.
+/// The place of each moment; `NONE` for those on or behind a cycle.
 pub(super) fn schedule(
     facts: &Facts,
-    net: &Net,
+    graph: &PrecedenceGraph,
     reads: &ReadsOfKey,
     out: &Rows<u32>,
     into: &Rows<u32>,
@@ -55,7 +55,7 @@ pub(super) fn schedule(
     let cell = Cell { current: INITIAL, unread: 0, taken: NONE, waiting: BinaryHeap::new() };
     let mut schedule = Schedule {
         facts,
-        net,
+        graph,
         reads,
         cells: vec![cell; facts.keys],
         register,
@@ -65,10 +65,10 @@ pub(super) fn schedule(
     for key in 0..facts.keys as u32 {
         schedule.cells[key as usize].unread = schedule.readers(key, INITIAL);
     }
-    let mut waiting: Vec<u32> = (0..net.moments).map(|moment| into.row(moment).len() as u32).collect();
-    let first = (0..net.moments).filter(|&moment| waiting[moment as usize] == 0);
+    let mut waiting: Vec<u32> = (0..graph.moments).map(|moment| into.row(moment).len() as u32).collect();
+    let first = (0..graph.moments).filter(|&moment| waiting[moment as usize] == 0);
     schedule.ready = first.map(|moment| Reverse((rank(moment), moment))).collect();
-    let mut place = vec![NONE; net.moments as usize];
+    let mut place = vec![NONE; graph.moments as usize];
     let mut next = 0;
     loop {
         let (moment, forced) = match (schedule.ready.pop(), schedule.stuck.is_empty()) {
@@ -111,10 +111,10 @@ impl Schedule<'_> {
 
     /// What a moment does: reads, writes, or both.
     fn does(&self, moment: u32) -> Option<(u32, bool, bool)> {
-        let transaction = self.net.transaction(moment)?;
-        Some(match self.net.shape {
+        let transaction = self.graph.transaction(moment)?;
+        Some(match self.graph.shape {
             Shape::Serial => (transaction, true, true),
-            Shape::Snapshot if moment == self.net.start(transaction) => (transaction, true, false),
+            Shape::Snapshot if moment == self.graph.start(transaction) => (transaction, true, false),
             Shape::Snapshot => (transaction, false, true),
         })
     }

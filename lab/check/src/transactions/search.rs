@@ -5,24 +5,24 @@
 //! starts with an order that respects the known edges, with writes near the time of their reply. Where a write
 //! then lies between another one and its reader it has to move before the one or after the other; under
 //! snapshot isolation, of two transactions that write one key one has to see the other. Such a choice is made
-//! where it shows, and only there: the nearer way first, and the other one by itself if a circle forbids the
+//! where it shows, and only there: the nearer way first, and the other one by itself if a cycle forbids the
 //! first. A choice that leads to a contradiction is undone together with its consequences, and unrelated ones
-//! stay. If no choice is left, that is a proof, and [`Searched::Contradiction`] names the transactions in it.
+//! stay. If no choice is left, that is a proof, and [`SearchOutcome::Contradiction`] names the transactions in it.
 
 use std::collections::BinaryHeap;
 
-use super::circle;
 use super::facts::{Facts, INITIAL};
-use super::net::{Net, ReadsOfKey, Shape, register_reads, writers};
-use super::order::{Order, Way};
+use super::order::{BlockingPath, Order};
+use super::precedence::{PrecedenceGraph, ReadsOfKey, Shape, register_reads, writers};
 use super::rows::Rows;
 use super::schedule::schedule;
+use super::short_cycle;
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 use crate::history::{History, NEVER};
 use crate::verdict::{Level, Limit};
 
 /// The result of a search.
-pub(super) enum Searched {
+pub(super) enum SearchOutcome {
     /// The transactions in an order that satisfies the level; empty where there is no single one.
     Order(Vec<u32>),
     /// Transactions that contradict each other, in any order.
@@ -48,7 +48,7 @@ struct Conflict {
 
 struct Search<'a, 'b> {
     facts: &'a Facts,
-    net: &'a Net,
+    graph: &'a PrecedenceGraph,
     budget: &'a Budget<'b>,
     reads: ReadsOfKey,
     writers: Rows<u32>,
@@ -66,25 +66,25 @@ pub(super) fn search(
     level: Level,
     timely: Option<&[bool]>,
     budget: &Budget<'_>,
-) -> Searched {
+) -> SearchOutcome {
     let (reads, writers) = (register_reads(facts), writers(facts));
-    let net = Net::of(history, facts, level, timely, &reads, &writers);
-    let rank = |moment: u32| match net.transaction(moment) {
+    let graph = PrecedenceGraph::of(history, facts, level, timely, &reads, &writers);
+    let rank = |moment: u32| match graph.transaction(moment) {
         None => i64::MIN,
         Some(transaction) => {
             let operation = &history.operations[facts.position[transaction as usize] as usize];
-            let reads = net.shape == Shape::Snapshot && moment == net.start(transaction);
+            let reads = graph.shape == Shape::Snapshot && moment == graph.start(transaction);
             if reads || operation.completed == NEVER { operation.invoked } else { operation.completed }
         }
     };
-    let scheduled = |out: &Rows<u32>, into: &Rows<u32>| schedule(facts, &net, &reads, out, into, rank);
-    let order = match Order::new(net.moments, &net.edges, scheduled) {
+    let scheduled = |out: &Rows<u32>, into: &Rows<u32>| schedule(facts, &graph, &reads, out, into, rank);
+    let order = match Order::new(graph.moments, &graph.edges, scheduled) {
         Ok(order) => order,
         Err(left) => {
-            let weight = |moment: u32| u32::from(net.transaction(moment).is_some());
-            let circle = circle::shortest(net.moments, &net.edges, &left, weight);
-            return Searched::Contradiction(
-                circle.iter().filter_map(|moment| net.transaction(*moment)).collect(),
+            let weight = |moment: u32| u32::from(graph.transaction(moment).is_some());
+            let cycle = short_cycle::shortest(graph.moments, &graph.edges, &left, weight);
+            return SearchOutcome::Contradiction(
+                cycle.iter().filter_map(|moment| graph.transaction(*moment)).collect(),
             );
         }
     };
@@ -97,18 +97,18 @@ pub(super) fn search(
         reasons: Vec::new(),
         choices: 0,
         next_look: STEPS_BETWEEN_LOOKS,
-        net: &net,
+        graph: &graph,
     };
     match search.run() {
         // Snapshots have no single order that could be shown.
-        Ok(()) if net.shape == Shape::Snapshot => Searched::Order(Vec::new()),
+        Ok(()) if graph.shape == Shape::Snapshot => SearchOutcome::Order(Vec::new()),
         Ok(()) => {
             let mut order: Vec<u32> = (0..facts.len() as u32).collect();
-            order.sort_unstable_by_key(|transaction| search.order.place(net.commit(*transaction)));
-            Searched::Order(order)
+            order.sort_unstable_by_key(|transaction| search.order.place(graph.commit(*transaction)));
+            SearchOutcome::Order(order)
         }
-        Err(Stop::Contradiction(transactions)) => Searched::Contradiction(transactions),
-        Err(Stop::Exhausted(limit)) => Searched::Exhausted(limit, search.choices),
+        Err(Stop::Contradiction(transactions)) => SearchOutcome::Contradiction(transactions),
+        Err(Stop::Exhausted(limit)) => SearchOutcome::Exhausted(limit, search.choices),
     }
 }
 
@@ -131,7 +131,7 @@ impl Search<'_, '_> {
             }
             // What moved may lie between a write and its reader now.
             for moment in std::mem::take(&mut self.order.moved) {
-                let Some(transaction) = self.net.transaction(moment) else { continue };
+                let Some(transaction) = self.graph.transaction(moment) else { continue };
                 let read = self.facts.reads.row(transaction).iter().map(|read| read.key);
                 for key in read.chain(self.facts.writes.row(transaction).iter().copied()) {
                     if !waits[key as usize] {
@@ -150,14 +150,14 @@ impl Search<'_, '_> {
         if writers.len() < 2 {
             return Ok(false);
         }
-        writers.sort_unstable_by_key(|writer| self.order.place(self.net.commit(*writer)));
+        writers.sort_unstable_by_key(|writer| self.order.place(self.graph.commit(*writer)));
         let added = self.order.added();
-        if self.net.shape == Shape::Snapshot {
+        if self.graph.shape == Shape::Snapshot {
             for pair in writers.windows(2) {
                 let [one, other] = [pair[0], pair[1]];
-                let forth = (self.net.commit(one), self.net.start(other));
+                let forth = (self.graph.commit(one), self.graph.start(other));
                 if self.order.place(forth.0) > self.order.place(forth.1) {
-                    self.either(forth, (self.net.commit(other), self.net.start(one)), [one, other, one])?;
+                    self.either(forth, (self.graph.commit(other), self.graph.start(one)), [one, other, one])?;
                 }
             }
         }
@@ -170,11 +170,11 @@ impl Search<'_, '_> {
             let mut later =
                 writers[rank[from as usize] as usize + 1..].iter().filter(|writer| **writer != reader);
             let Some(&between) = later.next() else { continue };
-            let (written, replaced) = (self.net.commit(from), self.net.commit(between));
-            let read = self.net.start(reader);
+            let (written, replaced) = (self.graph.commit(from), self.graph.commit(between));
+            let read = self.graph.start(reader);
             let [first, second, third] = [written, replaced, read].map(|moment| self.order.place(moment));
             if first < second && second < third {
-                let before = (replaced, self.net.start(from));
+                let before = (replaced, self.graph.start(from));
                 let after = (read, replaced);
                 let transactions = [from, between, reader];
                 if third - second <= second - first {
@@ -218,8 +218,8 @@ impl Search<'_, '_> {
         }
     }
 
-    fn note(&self, conflict: &mut Conflict, way: Way) {
-        conflict.transactions.extend(way.moments.iter().filter_map(|moment| self.net.transaction(*moment)));
+    fn note(&self, conflict: &mut Conflict, way: BlockingPath) {
+        conflict.transactions.extend(way.moments.iter().filter_map(|moment| self.graph.transaction(*moment)));
         conflict.pairs.extend(way.added);
     }
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use super::{ALGORITHM, Judge, uncommitted};
 use crate::budget::Budget;
-use crate::guarantees::GuaranteeFinding;
+use crate::evidence::without_success;
+use crate::guarantees::finding::GuaranteeFinding;
 use crate::history::*;
-use crate::ladder;
 use crate::verdict::{Finding, Level, Report, Verdict};
 
 /// The levels that only transactions have, from strong to weak, and read uncommitted.
@@ -20,7 +20,7 @@ pub(crate) fn judge(
 ) -> (Vec<Finding>, GuaranteeFinding) {
     let levels = Level::TRANSACTIONS.into_iter().filter(|level| !Level::ALL.contains(level));
     let is_sequential = report.decided(Level::Sequential) == Some(true);
-    if let Some(verdict) = is_sequential.then(Verdict::holds).or_else(|| ladder::without_success(history)) {
+    if let Some(verdict) = is_sequential.then(Verdict::holds).or_else(|| without_success(history)) {
         let algorithm = if is_sequential { "implied by sequential" } else { "none" };
         let finding = |level| Finding {
             level,

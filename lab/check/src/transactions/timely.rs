@@ -6,11 +6,10 @@
 //! transactions in the contradiction are exempt, too, and the search starts again, unless they violate the
 //! level by themselves. If that does not succeed, the search runs without real time.
 
-use super::explore::{breaks, with_sources};
 use super::facts::{Facts, INITIAL};
-use super::net::writers;
-use super::piece::Piece;
-use super::search::{Searched, search};
+use super::piece::{Piece, with_sources};
+use super::precedence::writers;
+use super::search::{SearchOutcome, search};
 use crate::budget::Budget;
 use crate::history::{Clock, History, Time};
 use crate::verdict::Level;
@@ -30,8 +29,15 @@ const SHARE: u64 = 16;
 /// The share of the steps that strict serializability has here.
 const STRICT_SHARE: u64 = 4;
 
-/// Looks for an order that satisfies a level, with real time where that is asked for or helps.
-pub(super) fn find(history: &History, facts: &Facts, level: Level, budget: &Budget<'_>) -> Searched {
+/// Looks for an order that satisfies a level, with real time where that is asked for or helps. `breaks` judges the few
+/// transactions of a contradiction by themselves.
+pub(super) fn find(
+    history: &History,
+    facts: &Facts,
+    level: Level,
+    budget: &Budget<'_>,
+    breaks: fn(&History, Level) -> bool,
+) -> SearchOutcome {
     if level == Level::Linearizable {
         // What takes longer is left to the search that tries orders.
         let part = Budget { steps_max: budget.steps_max / STRICT_SHARE, ..*budget };
@@ -46,15 +52,15 @@ pub(super) fn find(history: &History, facts: &Facts, level: Level, budget: &Budg
     let part = Budget { steps_max: budget.steps_max / SHARE, ..*budget };
     for _ in 0..tries {
         let transactions = match search(history, facts, level, Some(&timely), &part) {
-            Searched::Contradiction(transactions) => transactions,
-            found @ Searched::Order(_) => return found,
-            Searched::Exhausted(..) => break,
+            SearchOutcome::Contradiction(transactions) => transactions,
+            found @ SearchOutcome::Order(_) => return found,
+            SearchOutcome::Exhausted(..) => break,
         };
         let late: Vec<u32> =
             transactions.iter().copied().filter(|transaction| timely[*transaction as usize]).collect();
         let piece = Piece::of(history, &with_sources(facts, transactions.clone()));
         if late.is_empty() || breaks(&piece.history, level) {
-            return Searched::Contradiction(transactions);
+            return SearchOutcome::Contradiction(transactions);
         }
         late.into_iter().for_each(|transaction| timely[transaction as usize] = false);
     }

@@ -5,10 +5,12 @@
 //! value that nobody wrote, or of an element twice, violates this level like every other. Only 0 is exempt:
 //! many stores return it for a missing key.
 
-use super::circle;
 use super::order::{Order, any_order};
+use super::short_cycle;
 use crate::budget::Budget;
-use crate::guarantees::{Guarantee, GuaranteeFinding, evidence, quoted, who};
+use crate::evidence::{evidence, who};
+use crate::explain::words::quoted;
+use crate::guarantees::finding::{Guarantee, GuaranteeFinding};
 use crate::history::{Access, AccessKind, Datum, History, Key, ModelKind, Value};
 use crate::verdict::{Evidence, Exhausted, Level, Limit, Report, Verdict};
 
@@ -164,7 +166,7 @@ impl Graph<'_> {
         let history = self.history;
         let count = history.operations.len() as u32;
         let pairs: Vec<(u32, u32)> = self.edges.iter().map(|edge| (edge.earlier.0, edge.later.0)).collect();
-        let cycle = circle::shortest(count, &pairs, &Order::new(count, &pairs, any_order).err()?, |_| 1);
+        let cycle = short_cycle::shortest(count, &pairs, &Order::new(count, &pairs, any_order).err()?, |_| 1);
         let by_pair: Map<(u32, u32), &Overwrite> = pairs.iter().copied().zip(&self.edges).rev().collect();
         let next = cycle.iter().cycle().skip(1);
         let edges: Vec<&Overwrite> =

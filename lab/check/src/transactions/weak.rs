@@ -9,19 +9,19 @@
 //! sessions.
 
 use super::causes::{Causes, earlier_of, way};
-use super::circle;
 use super::facts::{Facts, INITIAL};
-use super::net::{sessions, writers};
 use super::order::{Order, any_order};
 use super::pairs::{NONE, Pairs};
+use super::precedence::{sessions, writers};
 use super::rows::Rows;
-use super::search::Searched;
+use super::search::SearchOutcome;
+use super::short_cycle;
 use crate::budget::Budget;
 use crate::history::History;
 use crate::verdict::Level;
 
 /// Judges one of the three levels.
-pub(super) fn check(history: &History, facts: &Facts, level: Level, budget: &Budget<'_>) -> Searched {
+pub(super) fn check(history: &History, facts: &Facts, level: Level, budget: &Budget<'_>) -> SearchOutcome {
     let count = facts.len() as u32;
     let mut pairs = Pairs { pairs: Vec::with_capacity(2 * facts.len()), because: Vec::new() };
     for reader in 0..count {
@@ -49,20 +49,22 @@ pub(super) fn check(history: &History, facts: &Facts, level: Level, budget: &Bud
         _ => Ok(()),
     };
     if let Err(transactions) = through {
-        return Searched::Contradiction(transactions);
+        return SearchOutcome::Contradiction(transactions);
     }
-    let Err(left) = Order::new(moments, &pairs.pairs, any_order) else { return Searched::Order(Vec::new()) };
-    let circle = circle::shortest(moments, &pairs.pairs, &left, |moment| u32::from(moment < count));
-    let mut transactions = circle.clone();
-    for (at, &earlier) in circle.iter().enumerate() {
-        let later = circle[(at + 1) % circle.len()];
+    let Err(left) = Order::new(moments, &pairs.pairs, any_order) else {
+        return SearchOutcome::Order(Vec::new());
+    };
+    let cycle = short_cycle::shortest(moments, &pairs.pairs, &left, |moment| u32::from(moment < count));
+    let mut transactions = cycle.clone();
+    for (at, &earlier) in cycle.iter().enumerate() {
+        let later = cycle[(at + 1) % cycle.len()];
         let of_pair = |(pair, _): &(&(u32, u32), &u32)| **pair == (earlier, later);
         let reasons = pairs.pairs.iter().zip(&pairs.because).filter(of_pair).map(|(_, because)| *because);
         // A pair that needs no reader says it best.
         let Some(reader) = reasons.max().filter(|reader| *reader != NONE) else { continue };
         transactions.extend(way(&earlier_of(moments, &pairs.pairs[..seen]), earlier, reader));
     }
-    Searched::Contradiction(of_transactions(count, transactions))
+    SearchOutcome::Contradiction(of_transactions(count, transactions))
 }
 
 fn of_transactions(count: u32, mut moments: Vec<u32>) -> Vec<u32> {

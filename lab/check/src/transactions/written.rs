@@ -2,7 +2,7 @@
 
 use hashbrown::HashMap;
 
-use super::anomaly::Trouble;
+use super::anomaly::FactsError;
 use crate::history::{AccessKind, Call, History, Outcome, Value};
 
 /// No such number.
@@ -10,7 +10,7 @@ pub(super) const NONE: u32 = u32::MAX;
 
 /// The status of a written value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum WriteStatus {
     /// The last one that its transaction wrote to the key.
     Final,
     /// The same transaction wrote the key again.
@@ -24,7 +24,7 @@ pub(super) enum Fate {
 pub(super) struct Write {
     /// Position in the history.
     pub(super) by: u32,
-    pub(super) fate: Fate,
+    pub(super) fate: WriteStatus,
     /// Another one of the same key and value.
     next: u32,
 }
@@ -41,11 +41,11 @@ pub(super) struct Written {
 
 impl Written {
     /// Collects them. A key is a list where something is appended to it, or where only lists were read and nothing was written.
-    pub(super) fn of(history: &History) -> Result<Written, Trouble> {
+    pub(super) fn of(history: &History) -> Result<Written, FactsError> {
         let keys = history.keys.len();
         let count = history.operations.len();
         if !history.operations.iter().all(|operation| matches!(operation.call, Call::Txn(_))) {
-            return Err(Trouble::Unclear("some operations are no transactions"));
+            return Err(FactsError::Unclear("some operations are no transactions"));
         }
         let mut written = Written {
             writes: Vec::with_capacity(count),
@@ -71,16 +71,16 @@ impl Written {
                     AccessKind::Read(_) | AccessKind::ReadList(_) => continue,
                 };
                 let fate = match last_by[key as usize] == i {
-                    _ if failed => Fate::Failed,
-                    true => Fate::Overwritten,
-                    false => Fate::Final,
+                    _ if failed => WriteStatus::Failed,
+                    true => WriteStatus::Overwritten,
+                    false => WriteStatus::Final,
                 };
                 last_by[key as usize] = i;
                 written.insert(key, value, i, fate);
             }
         }
         if register.iter().zip(&written.list).any(|(register, list)| *register && *list) {
-            return Err(Trouble::Unclear("one key is written as a register and appended to as a list"));
+            return Err(FactsError::Unclear("one key is written as a register and appended to as a list"));
         }
         for operation in 0..count as u32 {
             for access in history.accesses(operation) {
@@ -94,7 +94,7 @@ impl Written {
         Ok(written)
     }
 
-    fn insert(&mut self, key: u32, value: Value, by: u32, fate: Fate) {
+    fn insert(&mut self, key: u32, value: Value, by: u32, fate: WriteStatus) {
         let list = self.list[key as usize];
         let next = self.writes.len() as u32;
         match self.first.entry((key, value)) {

@@ -5,13 +5,12 @@
 //! [`super::reading`] converts them once it has decided.
 
 use super::form::{Form, Kind, datum};
-use super::logs::Step;
 use crate::builder::Builder;
-use crate::history::{Access, Datum, Transfer, Value};
+use crate::history::{Access, Datum, Key, Transfer, Value};
 
 /// A value as written.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Said {
+pub(super) enum RawValue {
     /// No value.
     Nothing,
     /// One datum, also nil.
@@ -23,9 +22,9 @@ pub(super) enum Said {
     /// A set of data, in the order written.
     Set(Box<[Value]>),
     /// A vector or list that holds something deeper.
-    List(Box<[Said]>),
+    List(Box<[RawValue]>),
     /// A map.
-    Map(Box<[(Said, Said)]>),
+    Map(Box<[(RawValue, RawValue)]>),
     /// The accesses of a transaction.
     Accesses(Box<[Access]>),
     /// What a bank moves.
@@ -34,59 +33,72 @@ pub(super) enum Said {
     Steps(Box<[Step]>),
 }
 
-impl Said {
+/// One step of an operation on a log.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Step {
+    /// The value is the message in an invocation, and `[offset message]` in a completion.
+    Send(Key, RawValue),
+    /// The `(offset, message)` pairs that a poll returned for one key.
+    Poll(Key, Box<[(i64, Value)]>),
+    /// A poll without a result. Some versions of Maelstrom record completed polls like this, too.
+    BarePoll,
+}
+
+impl RawValue {
     /// From a form of `text`, which tells a set from a vector.
-    pub(super) fn of(builder: &mut Builder, form: &Form<'_>, text: &str) -> Said {
+    pub(super) fn of(builder: &mut Builder, form: &Form<'_>, text: &str) -> RawValue {
         match &form.kind {
             Kind::Seq(members) => {
                 let set = text.as_bytes().get(form.at as usize) == Some(&b'{');
                 let flat = members.iter().all(|member| !matches!(member.kind, Kind::Seq(_) | Kind::Map(_)));
                 match (&members[..], set, flat) {
                     ([one, other], false, true) => {
-                        Said::Pair(builder.value(datum(one)), builder.value(datum(other)))
+                        RawValue::Pair(builder.value(datum(one)), builder.value(datum(other)))
                     }
                     (_, false, true) => {
-                        Said::Values(members.iter().map(|member| builder.value(datum(member))).collect())
+                        RawValue::Values(members.iter().map(|member| builder.value(datum(member))).collect())
                     }
                     (_, true, true) => {
-                        Said::Set(members.iter().map(|member| builder.value(datum(member))).collect())
+                        RawValue::Set(members.iter().map(|member| builder.value(datum(member))).collect())
                     }
-                    (_, false, false) => {
-                        Said::List(members.iter().map(|member| Said::of(builder, member, text)).collect())
-                    }
-                    (_, true, false) => Said::Set(
+                    (_, false, false) => RawValue::List(
+                        members.iter().map(|member| RawValue::of(builder, member, text)).collect(),
+                    ),
+                    (_, true, false) => RawValue::Set(
                         members
                             .iter()
-                            .map(|member| Said::of(builder, member, text).into_value(builder))
+                            .map(|member| RawValue::of(builder, member, text).into_value(builder))
                             .collect(),
                     ),
                 }
             }
-            Kind::Map(pairs) => Said::Map(
+            Kind::Map(pairs) => RawValue::Map(
                 pairs
                     .iter()
-                    .map(|(key, value)| (Said::of(builder, key, text), Said::of(builder, value, text)))
+                    .map(|(key, value)| {
+                        (RawValue::of(builder, key, text), RawValue::of(builder, value, text))
+                    })
                     .collect(),
             ),
-            _ => Said::One(builder.value(datum(form))),
+            _ => RawValue::One(builder.value(datum(form))),
         }
     }
 
     /// Whether it says nothing, or nil.
     pub(super) fn is_nil(&self) -> bool {
-        matches!(self, Said::Nothing | Said::One(Value::NIL))
+        matches!(self, RawValue::Nothing | RawValue::One(Value::NIL))
     }
 
     /// The first and the second of a vector of two.
-    pub(super) fn split(self) -> Result<(Value, Said), Said> {
+    pub(super) fn split(self) -> Result<(Value, RawValue), RawValue> {
         match self {
-            Said::Pair(first, second) => Ok((first, Said::One(second))),
-            Said::List(list) => match <Box<[Said; 2]>>::try_from(list) {
+            RawValue::Pair(first, second) => Ok((first, RawValue::One(second))),
+            RawValue::List(list) => match <Box<[RawValue; 2]>>::try_from(list) {
                 Ok(two) => match *two {
-                    [Said::One(first), second] => Ok((first, second)),
-                    two => Err(Said::List(Box::new(two))),
+                    [RawValue::One(first), second] => Ok((first, second)),
+                    two => Err(RawValue::List(Box::new(two))),
                 },
-                Err(list) => Err(Said::List(list)),
+                Err(list) => Err(RawValue::List(list)),
             },
             other => Err(other),
         }
@@ -95,8 +107,8 @@ impl Said {
     /// As one value: lists, sets and maps are values like others, equal when they hold the same.
     pub(super) fn into_value(self, builder: &mut Builder) -> Value {
         match self {
-            Said::Nothing => Value::NIL,
-            Said::One(value) => value,
+            RawValue::Nothing => Value::NIL,
+            RawValue::One(value) => value,
             deep => {
                 let text = deep.spelt(builder);
                 builder.value(Datum::text(text))
@@ -107,13 +119,17 @@ impl Said {
     /// As members of a list or set; nil has none.
     pub(super) fn into_members(self, builder: &mut Builder) -> Option<Box<[Value]>> {
         match self {
-            Said::Nothing | Said::One(Value::NIL) => Some(Box::default()),
-            Said::Pair(one, other) => Some(Box::new([one, other])),
-            Said::Values(members) | Said::Set(members) => Some(members),
-            Said::List(members) => {
+            RawValue::Nothing | RawValue::One(Value::NIL) => Some(Box::default()),
+            RawValue::Pair(one, other) => Some(Box::new([one, other])),
+            RawValue::Values(members) | RawValue::Set(members) => Some(members),
+            RawValue::List(members) => {
                 Some(members.into_vec().into_iter().map(|member| member.into_value(builder)).collect())
             }
-            Said::One(_) | Said::Map(_) | Said::Accesses(_) | Said::Transfer(_) | Said::Steps(_) => None,
+            RawValue::One(_)
+            | RawValue::Map(_)
+            | RawValue::Accesses(_)
+            | RawValue::Transfer(_)
+            | RawValue::Steps(_) => None,
         }
     }
 
@@ -126,23 +142,23 @@ impl Said {
             other => other.to_string(),
         };
         match self {
-            Said::Nothing => "nil".into(),
-            Said::One(value) => datum(value),
-            Said::Pair(one, other) => format!("[{} {}]", datum(one), datum(other)),
-            Said::Values(members) => {
+            RawValue::Nothing => "nil".into(),
+            RawValue::One(value) => datum(value),
+            RawValue::Pair(one, other) => format!("[{} {}]", datum(one), datum(other)),
+            RawValue::Values(members) => {
                 format!("[{}]", members.iter().map(datum).collect::<Vec<String>>().join(" "))
             }
-            Said::Set(members) => {
+            RawValue::Set(members) => {
                 let mut members: Vec<String> = members.iter().map(datum).collect();
                 members.sort_unstable();
                 members.dedup();
                 format!("#{{{}}}", members.join(" "))
             }
-            Said::List(members) => {
+            RawValue::List(members) => {
                 let members: Vec<String> = members.iter().map(|member| member.spelt(builder)).collect();
                 format!("[{}]", members.join(" "))
             }
-            Said::Map(pairs) => {
+            RawValue::Map(pairs) => {
                 let mut pairs: Vec<String> = pairs
                     .iter()
                     .map(|(key, value)| format!("{} {}", key.spelt(builder), value.spelt(builder)))
@@ -150,7 +166,7 @@ impl Said {
                 pairs.sort_unstable();
                 format!("{{{}}}", pairs.join(", "))
             }
-            Said::Accesses(_) | Said::Transfer(_) | Said::Steps(_) => "an operation".into(),
+            RawValue::Accesses(_) | RawValue::Transfer(_) | RawValue::Steps(_) => "an operation".into(),
         }
     }
 }
@@ -160,4 +176,14 @@ fn is_word(text: &str) -> bool {
     text.starts_with(|first: char| first.is_alphabetic())
         && text.chars().all(|letter| letter.is_alphanumeric() || matches!(letter, '-' | '_'))
         && !matches!(text, "nil" | "null" | "true" | "false")
+}
+
+/// The name of an account or a log. These are also keys of maps, which JSON can only write as strings, so `"7"` is 7.
+pub(super) fn key_name(name: Datum) -> Datum {
+    match &name {
+        Datum::Text(text) => {
+            text.parse().ok().filter(|number: &i64| number.to_string() == **text).map_or(name, Datum::Int)
+        }
+        _ => name,
+    }
 }

@@ -4,16 +4,17 @@ use std::collections::VecDeque;
 
 use super::rows::Rows;
 
-/// How many moments are tried as the start of a circle.
+/// How many moments are tried as the start of a cycle.
 const STARTS_MAX: usize = 1000;
 
 /// How many moments all the searches together may look at.
 const LOOKS_MAX: usize = 10_000_000;
 
-/// The circle with the fewest transactions that was found through one of the moments `left`, each of which lies on one or between two.
+/// The cycle with the fewest transactions that was found through one of the moments `left`, each of which lies on one
+/// or between two.
 ///
 /// `weight` is 1 for a transaction's moment and 0 for a helper. Helpers that stand for time reach everything later, so the searches are
-/// bounded, and a long circle may be returned where a short one was too far to be found.
+/// bounded, and a long cycle may be returned where a short one was too far to be found.
 pub(super) fn shortest(
     moments: u32,
     edges: &[(u32, u32)],
@@ -45,7 +46,7 @@ pub(super) fn shortest(
             break;
         }
     }
-    best.map(|(_, circle)| circle).unwrap_or_default()
+    best.map(|(_, cycle)| cycle).unwrap_or_default()
 }
 
 struct Search {
@@ -57,7 +58,7 @@ struct Search {
 }
 
 impl Search {
-    /// A circle through `start` of less weight than `most`.
+    /// A cycle through `start` of less weight than `most`.
     fn from(&mut self, start: u32, most: u32, weight: &impl Fn(u32) -> u32) -> Option<(u32, Vec<u32>)> {
         self.number += 1;
         let mut queue = VecDeque::from([(start, weight(start))]);
@@ -68,14 +69,14 @@ impl Search {
             }
             for &later in self.out.row(moment) {
                 if later == start {
-                    let mut circle = vec![moment];
+                    let mut cycle = vec![moment];
                     let mut at = moment;
                     while at != start {
                         at = self.parent[at as usize];
-                        circle.push(at);
+                        cycle.push(at);
                     }
-                    circle.reverse();
-                    return Some((length, circle));
+                    cycle.reverse();
+                    return Some((length, cycle));
                 }
                 if self.met[later as usize] == self.number {
                     continue;

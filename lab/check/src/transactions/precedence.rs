@@ -15,7 +15,7 @@ use crate::history::{History, NEVER};
 use crate::verdict::Level;
 
 /// The nodes `0..` of transactions, then helpers; and the edges between them.
-pub(super) struct Net {
+pub(super) struct PrecedenceGraph {
     /// How many moments there are.
     pub(super) moments: u32,
     /// `(earlier, later)`.
@@ -37,7 +37,7 @@ pub(super) enum Shape {
 /// The reads of registers by key: `(writer, reader)`, those of one writer together.
 pub(super) type ReadsOfKey = Rows<(u32, u32)>;
 
-impl Net {
+impl PrecedenceGraph {
     /// Everything that the facts force at a level; and real time among the transactions that are marked `timely`, if any are.
     pub(super) fn of(
         history: &History,
@@ -46,31 +46,31 @@ impl Net {
         timely: Option<&[bool]>,
         reads: &ReadsOfKey,
         writers: &Rows<u32>,
-    ) -> Net {
+    ) -> PrecedenceGraph {
         let shape = if level == Level::SnapshotIsolation { Shape::Snapshot } else { Shape::Serial };
         let transactions = facts.len() as u32;
-        let mut net = Net { moments: 0, edges: Vec::new(), shape, transactions };
-        net.moments = match shape {
+        let mut graph = PrecedenceGraph { moments: 0, edges: Vec::new(), shape, transactions };
+        graph.moments = match shape {
             Shape::Serial => transactions,
             Shape::Snapshot => 2 * transactions,
         };
         if shape == Shape::Snapshot {
-            (0..transactions).for_each(|t| net.edges.push((net.start(t), net.commit(t))));
+            (0..transactions).for_each(|t| graph.edges.push((graph.start(t), graph.commit(t))));
         }
         for reader in 0..transactions {
             for read in facts.reads.row(reader).iter().filter(|read| read.from != INITIAL) {
-                net.depends(read.from, reader);
+                graph.depends(read.from, reader);
             }
         }
-        net.lists(facts, writers);
-        net.registers(facts, reads, writers);
+        graph.lists(facts, writers);
+        graph.registers(facts, reads, writers);
         if level == Level::Sequential {
-            sessions(history, facts, &mut |earlier, later| net.edges.push((earlier, later)));
+            sessions(history, facts, &mut |earlier, later| graph.edges.push((earlier, later)));
         }
         if let Some(timely) = timely {
-            net.real_time(history, facts, timely);
+            graph.real_time(history, facts, timely);
         }
-        net
+        graph
     }
 
     /// The moment at which a transaction reads.
