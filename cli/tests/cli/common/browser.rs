@@ -1,0 +1,126 @@
+//! Chromium, driven over a pipe with its `DevTools` protocol: no port, no driver program.
+
+use std::io::{BufRead, BufReader, Write};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+
+use serde_json::{Value, json};
+use synod_rig::Process;
+
+use super::wait::until;
+
+/// A browser with one page.
+pub(crate) struct Browser {
+    process: Process,
+    orders: ChildStdin,
+    answers: BufReader<ChildStdout>,
+    session: Option<String>,
+    number: u64,
+    /// What the page reported unasked.
+    pub(crate) events: Vec<Value>,
+    _profile: tempfile::TempDir,
+}
+
+impl Browser {
+    /// Starts a browser; the size is the page's in pixels.
+    pub(crate) fn start(width: u32, height: u32) -> Browser {
+        let profile = tempfile::tempdir().expect("a folder");
+        // The browser reads orders from descriptor 3 and answers on 4.
+        let mut command = Command::new("sh");
+        command.args(["-c", "exec chromium \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1", "sh"]);
+        command.args(["--headless", "--no-sandbox", "--disable-gpu", "--remote-debugging-pipe"]);
+        // Its own services would call home.
+        command.args(["--disable-background-networking", "--disable-component-update", "--disable-sync"]);
+        command.arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1");
+        command.arg(format!("--user-data-dir={}", profile.path().display()));
+        command.arg(format!("--window-size={width},{height}"));
+        let mut process =
+            Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped())).expect("a shell");
+        let mut browser = Browser {
+            orders: process.child.stdin.take().expect("piped"),
+            answers: BufReader::new(process.child.stdout.take().expect("piped")),
+            process,
+            session: None,
+            number: 0,
+            events: Vec::new(),
+            _profile: profile,
+        };
+        let target = browser.call("Target.createTarget", json!({"url": "about:blank"}));
+        let wish = json!({"targetId": target["targetId"], "flatten": true});
+        let session = browser.call("Target.attachToTarget", wish);
+        browser.session = session["sessionId"].as_str().map(str::to_owned);
+        let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
+        browser.call("Emulation.setDeviceMetricsOverride", size);
+        browser
+    }
+
+    /// Calls a method of the browser, and returns its result.
+    pub(crate) fn call(&mut self, method: &str, params: Value) -> Value {
+        self.number += 1;
+        let mut order = json!({"id": self.number, "method": method, "params": params});
+        if let Some(session) = &self.session {
+            order["sessionId"] = json!(session);
+        }
+        let sent = self.orders.write_all(format!("{order}\0").as_bytes());
+        sent.expect("the browser listens");
+        loop {
+            let mut answer = Vec::new();
+            self.answers.read_until(0, &mut answer).expect("the browser answers");
+            assert_eq!(answer.pop(), Some(0), "the browser has ended");
+            let answer: Value = serde_json::from_slice(&answer).expect("JSON");
+            if answer["id"] == json!(self.number) {
+                assert!(answer["error"].is_null(), "{method}: {}", answer["error"]);
+                return answer["result"].clone();
+            }
+            self.events.push(answer);
+        }
+    }
+
+    /// Evaluates an expression in the page, and waits for its promise.
+    pub(crate) fn eval(&mut self, expression: &str) -> Value {
+        let wish = json!({"expression": expression, "awaitPromise": true, "returnByValue": true});
+        let answer = self.call("Runtime.evaluate", wish);
+        assert!(answer["exceptionDetails"].is_null(), "{expression}: {}", answer["exceptionDetails"]);
+        answer["result"]["value"].clone()
+    }
+
+    /// Opens an address.
+    pub(crate) fn open(&mut self, address: &str) {
+        // An address that differs in its fragment alone would not load the page again.
+        self.call("Page.navigate", json!({"url": "about:blank"}));
+        self.call("Page.navigate", json!({"url": address}));
+        self.until("location.href !== 'about:blank' && document.readyState === 'complete'");
+    }
+
+    /// Polls until an expression is true in the page.
+    pub(crate) fn until(&mut self, expression: &str) {
+        until(expression, || self.eval(expression) == json!(true));
+    }
+
+    /// Clicks with the mouse on the middle of what a selector finds; with `text`, the first that has this text.
+    pub(crate) fn click(&mut self, selector: &str, text: &str) {
+        let find = format!(
+            "(() => {{ const it = [...document.querySelectorAll({selector:?})].find((it) => it.textContent.trim().startsWith({text:?})); \
+             if (!it) return null; it.scrollIntoView({{block: 'center'}}); const edge = it.getBoundingClientRect(); \
+             return [edge.left + edge.width / 2, edge.top + edge.height / 2]; }})()"
+        );
+        let place = self.eval(&find);
+        assert!(place.is_array(), "nothing to click on: {selector} {text}");
+        self.click_at(&place[0], &place[1]);
+    }
+
+    /// Clicks with the mouse.
+    pub(crate) fn click_at(&mut self, x: &Value, y: &Value) {
+        for kind in ["mousePressed", "mouseReleased"] {
+            let event = json!({"type": kind, "x": x, "y": y, "button": "left", "clickCount": 1});
+            self.call("Input.dispatchMouseEvent", event);
+        }
+    }
+}
+
+impl Drop for Browser {
+    fn drop(&mut self) {
+        // Its own end, so that its children end with it.
+        let _ = write!(self.orders, "{}\0", json!({"id": 0, "method": "Browser.close"}));
+        let _ = self.process.await_exit();
+    }
+}

@@ -1,0 +1,214 @@
+//! The rig's clusters and members, with methods that panic on errors.
+
+use std::ops::Deref;
+use std::path::Path;
+use std::process::ExitStatus;
+use std::sync::Arc;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde_json::{Value, json};
+use synod_rig::Program;
+
+use super::client::Client;
+use super::process::{SYNOD, ended};
+use super::wait::{eventually, until};
+
+/// The timing of every cluster of several members, unless a test sets another. The default timeout adapts down to
+/// 300 ms, so a busy machine would cause elections. A killed leader is replaced without the timeout.
+pub(crate) const TIMING: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=2000"];
+
+/// Ports that nobody else gets. Connections to them are refused until a server listens there.
+pub(crate) fn free_ports(count: usize) -> Vec<u16> {
+    synod_rig::free_ports(count).expect("free ports")
+}
+
+/// A cluster of processes on loopback, in a temporary directory.
+pub(crate) struct Cluster {
+    rig: synod_rig::Cluster,
+    pub(crate) members: Vec<Member>,
+}
+
+impl Cluster {
+    /// Starts `count` members and waits until all serve.
+    #[track_caller]
+    pub(crate) fn start(count: usize, flags: &[&str]) -> Cluster {
+        let cluster = Cluster::prepare(count, flags);
+        cluster.start_all();
+        cluster.await_ready();
+        cluster
+    }
+
+    /// Prepares a cluster without starting it.
+    pub(crate) fn prepare(count: usize, flags: &[&str]) -> Cluster {
+        let timing = if count > 1 { &TIMING[..] } else { &[] };
+        Cluster::of(Program::synod(SYNOD).with_flags(timing).with_flags(flags), count)
+    }
+
+    /// Prepares a cluster of any program, with the timing that it has.
+    pub(crate) fn of(program: Program, count: usize) -> Cluster {
+        // The tests of one process share this limit, and some open thousands of connections.
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+
+        let program = program.without_env("SYNOD_LOG");
+        let rig = synod_rig::Cluster::builder(&program, count).prepare().expect("a cluster");
+        let members = rig.members().into_iter().map(Member::new).collect();
+        Cluster { rig, members }
+    }
+
+    /// Prepares one more member with the cluster's flags; returns its number. The cluster is not told of it.
+    pub(crate) fn prepare_member(&mut self) -> usize {
+        self.members.push(Member::new(self.rig.add_member().expect("a member")));
+        self.members.len() - 1
+    }
+
+    /// The directory with the members' data and logs; tests may put their own files there.
+    pub(crate) fn directory(&self) -> &Path {
+        self.rig.directory()
+    }
+
+    /// `host:port` of every member, separated by commas.
+    pub(crate) fn endpoints(&self) -> String {
+        self.members.iter().map(Member::endpoint).collect::<Vec<_>>().join(",")
+    }
+
+    /// Starts the members that are not running, without waiting for them.
+    #[track_caller]
+    pub(crate) fn start_all(&self) {
+        self.rig.start_all().expect("the members start");
+    }
+
+    pub(crate) fn kill_all(&self) {
+        self.rig.kill_all();
+    }
+
+    /// Waits until every running member answers a linearizable read.
+    #[track_caller]
+    pub(crate) fn await_ready(&self) {
+        self.rig.await_ready().expect("the members serve");
+    }
+
+    /// Starts a stopped member, and waits until all running ones serve.
+    #[track_caller]
+    pub(crate) fn revive(&self, member: usize) {
+        self.members[member].start();
+        self.await_ready();
+    }
+
+    /// The running member that says that it is the leader.
+    pub(crate) fn leader(&self) -> Option<usize> {
+        self.rig.leader()
+    }
+
+    #[track_caller]
+    pub(crate) fn await_leader(&self) -> usize {
+        self.rig.await_leader().expect("a leader")
+    }
+
+    /// The HashKV at a revision, once all members have reached it. They must agree.
+    #[track_caller]
+    pub(crate) fn hash(&self, revision: i64) -> Value {
+        let request = json!({ "revision": revision });
+        let hash_of = |member: &Member| {
+            let call = || member.client().call("/v3/maintenance/hashkv", &request).ok();
+            eventually("a member has caught up", call)["hash"].take()
+        };
+        let mut hashes: Vec<Value> = self.members.iter().map(hash_of).collect();
+        assert!(hashes.iter().all(|hash| *hash == hashes[0]), "the members disagree: {hashes:?}");
+        hashes.remove(0)
+    }
+}
+
+/// A member of a [`Cluster`]. Its name, data directory, flags and log are those of the rig's member.
+pub(crate) struct Member {
+    rig: Arc<synod_rig::Member>,
+    /// The client port.
+    pub(crate) client: u16,
+    /// The peer port.
+    pub(crate) peer: u16,
+}
+
+impl Deref for Member {
+    type Target = synod_rig::Member;
+
+    fn deref(&self) -> &synod_rig::Member {
+        &self.rig
+    }
+}
+
+impl Member {
+    fn new(rig: Arc<synod_rig::Member>) -> Member {
+        Member { client: rig.client.port(), peer: rig.peer.port(), rig }
+    }
+
+    /// `host:port` of the client port.
+    pub(crate) fn endpoint(&self) -> String {
+        self.rig.client.to_string()
+    }
+
+    pub(crate) fn client(&self) -> Client {
+        Client::at(self.client)
+    }
+
+    /// A sample of the metrics page, by its name with labels.
+    pub(crate) fn metric(&self, name: &str) -> Option<u64> {
+        self.client().metric(name).ok()?.map(|value| value as u64)
+    }
+
+    /// Starts the process, without waiting for it; its output is appended to its log.
+    #[track_caller]
+    pub(crate) fn start(&self) {
+        self.rig.start().expect("the member starts");
+    }
+
+    /// Starts the process with an additional flag, which also applies to later starts.
+    #[track_caller]
+    pub(crate) fn start_with(&self, flag: &str) {
+        self.rig.add_flags([flag]);
+        self.start();
+    }
+
+    /// Runs the process with an additional flag until it exits; returns its status and output.
+    #[track_caller]
+    pub(crate) fn run_to_the_end(&self, flag: &str) -> (ExitStatus, String) {
+        ended(self.rig.command().arg(flag))
+    }
+
+    pub(crate) fn kill(&self) {
+        self.rig.kill();
+    }
+
+    /// Suspends the process, like a machine that hangs; returns once the signal has taken effect.
+    #[track_caller]
+    pub(crate) fn pause(&self) {
+        self.rig.pause();
+        let path = format!("/proc/{}/stat", self.id());
+        until("the member is suspended", || {
+            std::fs::read_to_string(&path).ok().is_none_or(|state| state.contains(") T "))
+        });
+    }
+
+    /// Stops the process gracefully; returns its exit status.
+    #[track_caller]
+    pub(crate) fn terminate(&self) -> ExitStatus {
+        self.rig.terminate().expect("the member stops")
+    }
+
+    /// Waits until the process exits by itself.
+    #[track_caller]
+    pub(crate) fn await_exit(&self) -> ExitStatus {
+        self.rig.await_exit().expect("the member exits")
+    }
+
+    /// Waits until the log contains a text.
+    #[track_caller]
+    pub(crate) fn await_log(&self, text: &str) {
+        until(&format!("{} logs '{text}'", self.name), || self.log().contains(text));
+    }
+
+    /// The process ID.
+    #[track_caller]
+    pub(crate) fn id(&self) -> u32 {
+        self.rig.pid().expect("the member runs")
+    }
+}

@@ -1,0 +1,54 @@
+//! Tests of the built `synod` program, with real processes on loopback.
+//!
+//! Several tests run at once on each core. So a test waits for a condition, never for a fixed time, and sets no upper
+//! bound on how long something takes. It changes nothing that the whole process shares, such as the environment or the
+//! current directory, and uses no fixed port. `common` has the clusters, clients and processes.
+
+mod common;
+
+mod abuse;
+mod as_etcdctl;
+#[cfg(feature = "lab")]
+mod attack;
+mod auth;
+mod bad_day;
+mod bad_input;
+#[cfg(feature = "lab")]
+mod bench;
+#[cfg(feature = "lab")]
+mod claims;
+mod crash;
+mod ctl;
+mod dashboard;
+mod etcdctl;
+mod family;
+#[cfg(feature = "lab")]
+mod generals;
+#[cfg(feature = "lab")]
+mod histories;
+mod levels;
+mod members;
+mod migrate;
+#[cfg(feature = "lab")]
+mod newcomer;
+mod packages;
+#[cfg(feature = "lab")]
+mod play;
+mod pow;
+mod primary_backup;
+mod proxy;
+mod restore;
+#[cfg(feature = "lab")]
+mod run_page;
+mod serve;
+#[cfg(feature = "lab")]
+mod simulate;
+mod survivors;
+#[cfg(feature = "lab")]
+mod test_cluster;
+#[cfg(feature = "lab")]
+mod test_nodes;
+mod tls;
+mod traces;
+mod transcripts;
+mod unix_peers;
