@@ -93,12 +93,12 @@ fn hostile_inputs_never_panic() {
         options.window_max = rng.between(1, 8);
         let mut promised = Ballot::default();
         let check = |paxos: &MultiPaxos| {
-            let (_, now_promised) = paxos.standing();
+            let (_, now_promised) = paxos.role_and_term();
             assert!(now_promised >= promised, "seed {seed}: promises only grow");
             promised = now_promised;
         };
         let (paxos, reopened) = run(seed, &mut rng, options, &messages, check);
-        assert_eq!(reopened.standing().1, paxos.standing().1, "seed {seed}");
+        assert_eq!(reopened.role_and_term().1, paxos.role_and_term().1, "seed {seed}");
         assert_eq!(reopened.status().last, paxos.status().last, "seed {seed}");
     }
 }

@@ -115,8 +115,8 @@ fn retargeting_agrees_with_integer_arithmetic() {
 
 /// Bitcoin's first 255 headers are valid, and survive encoding.
 #[test]
-#[ignore = "needs public test files: just oracles DIRECTORY"]
-fn bitcoins_headers_are_valid() {
+#[ignore = "public test files: .ci/oracles"]
+fn oracle_bitcoins_headers_are_valid() {
     let name = "bitcoin/mainnet_headers_1_256.hex";
     let text = std::fs::read_to_string(oracles().join(name)).expect(name);
     let headers = headers(&text);
@@ -132,8 +132,8 @@ fn bitcoins_headers_are_valid() {
 
 /// Every vector of Bitcoin's own test of the retarget rule gives its bits (`pow_tests.cpp`, MIT licence).
 #[test]
-#[ignore = "needs public test files: just oracles DIRECTORY"]
-fn the_retarget_vectors_hold() {
+#[ignore = "public test files: .ci/oracles"]
+fn oracle_the_retarget_vectors_hold() {
     let (options, _) = bitcoin();
     let limit = target_of(options.limit_bits).expect("a target");
     let next = |bits, first, last| {

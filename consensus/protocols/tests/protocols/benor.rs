@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{
-    Batch, Command, CommandId, Config, Delivery, Index, Input, Lsn, Members, NodeId, Output, Patience,
-    Protocol, Recovered, Rng, Time, Wire,
+    Batch, Command, CommandId, Config, Delivery, Index, Input, Lsn, Members, NodeId, Output, Protocol,
+    Recovered, Rng, SendCondition, Time, Wire,
 };
 use synod_protocols::benor::{BenOr, Message, Options, Record};
 
@@ -76,8 +76,8 @@ impl Network {
         for sent in replica.out.messages.drain(..) {
             // Through the codec, as on a real wire.
             let message = Message::decode_all(sent.message.to_bytes()).expect("a message");
-            match sent.patience {
-                Patience::Durable(mark) => replica.held.push((mark, sent.to, message)),
+            match sent.condition {
+                SendCondition::Durable(mark) => replica.held.push((mark, sent.to, message)),
                 _ => self.flying.push((replica.id, sent.to, message)),
             }
         }

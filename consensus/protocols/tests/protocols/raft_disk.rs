@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{
-    Command, CommandId, Config, Index, Input, Lsn, Members, NodeId, Output, Patience, Protocol, Recovered,
-    SnapshotRef, Time,
+    Command, CommandId, Config, Index, Input, Lsn, Members, NodeId, Output, Protocol, Recovered,
+    SendCondition, SnapshotRef, Time,
 };
 use synod_protocols::raft::{Body, Entry, Message, Options, Position, Purpose, Raft, Record, Term};
 
@@ -43,8 +43,8 @@ impl Bench {
         self.step(Input::Message { from: NodeId(from), message });
     }
 
-    fn said(&mut self) -> Vec<(Message, Patience)> {
-        self.out.messages.drain(..).map(|outbound| (outbound.message, outbound.patience)).collect()
+    fn said(&mut self) -> Vec<(Message, SendCondition)> {
+        self.out.messages.drain(..).map(|outbound| (outbound.message, outbound.condition)).collect()
     }
 }
 
@@ -77,7 +77,9 @@ fn confirmed_after_rewriting(options: Options) -> [Index; 3] {
         bench.said();
         bench.hear(3, Message::Heartbeat { term: Term(2), commit: Index(0), round: 0, sent: Time(0) });
         match bench.said().pop() {
-            Some((Message::HeartbeatAck { received: Index(2), durable, .. }, Patience::Early)) => durable,
+            Some((Message::HeartbeatAck { received: Index(2), durable, .. }, SendCondition::Early)) => {
+                durable
+            }
             other => panic!("a heartbeat is answered at once: {other:?}"),
         }
     })
@@ -104,24 +106,24 @@ fn promises_wait_and_the_rest_does_not() {
     let mut bench = Bench::new(Recovered::default());
     let ask = |term, purpose| Message::RequestVote { term: Term(term), last: at(0, 0), purpose };
     bench.hear(2, ask(1, Purpose::Probe));
-    assert!(matches!(bench.said()[..], [(Message::Vote { granted: true, .. }, Patience::Early)]));
+    assert!(matches!(bench.said()[..], [(Message::Vote { granted: true, .. }, SendCondition::Early)]));
     bench.hear(2, ask(1, Purpose::Election));
     let vote = bench.out.written();
     match bench.said()[..] {
-        [(Message::Vote { granted: true, .. }, Patience::Durable(mark))] => assert_eq!(mark, vote),
+        [(Message::Vote { granted: true, .. }, SendCondition::Durable(mark))] => assert_eq!(mark, vote),
         ref other => panic!("{other:?}"),
     }
     bench.hear(3, ask(1, Purpose::Election));
-    assert!(matches!(bench.said()[..], [(Message::Vote { granted: false, .. }, Patience::Early)]));
+    assert!(matches!(bench.said()[..], [(Message::Vote { granted: false, .. }, SendCondition::Early)]));
     bench.hear(2, append(1, at(0, 0), vec![entry(1, "a")]));
     match bench.said()[..] {
-        [(Message::Appended { matched: Index(1), .. }, Patience::Durable(mark))] => {
+        [(Message::Appended { matched: Index(1), .. }, SendCondition::Durable(mark))] => {
             assert_eq!(mark, bench.out.written());
         }
         ref other => panic!("{other:?}"),
     }
     bench.hear(2, append(1, at(7, 1), vec![]));
-    assert!(matches!(bench.said()[..], [(Message::Rejected { .. }, Patience::Early)]));
+    assert!(matches!(bench.said()[..], [(Message::Rejected { .. }, SendCondition::Early)]));
 }
 
 /// A late heartbeat of an old term is answered with the new term alone: the old leader may lead again, and
@@ -222,7 +224,7 @@ fn a_leader_knows_what_its_own_state_holds() {
     bench.said();
     bench.hear(2, Message::Rejected { term, probe: Index(3), hint: at(0, 0) });
     match &bench.said()[..] {
-        [(Message::InstallSnapshot { last, .. }, Patience::Snapshot)] => assert_eq!(*last, at(3, 1)),
+        [(Message::InstallSnapshot { last, .. }, SendCondition::Snapshot)] => assert_eq!(*last, at(3, 1)),
         other => panic!("the newest snapshot is sent: {other:?}"),
     }
 }
