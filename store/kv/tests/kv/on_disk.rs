@@ -12,10 +12,10 @@ use synod_kv::pairs::Pairs;
 use synod_kv::values::{Files, Options};
 use synod_kv::watch::{WatchFlags, WatchOutput, WatchRequest};
 use synod_kv::{OpError, Store};
-use synod_wal::{Fault, MemoryDisk, OperationKind};
+use synod_wal::sim_disk::{Call, SimDisk};
 
 /// A store that seals nearly every value at once, and caches none.
-pub(crate) fn store_on(disk: &MemoryDisk, value_bytes_min: usize) -> Store {
+pub(crate) fn store_on(disk: &SimDisk, value_bytes_min: usize) -> Store {
     let (block_bytes, run_bytes, segment_bytes) = (40, 100, 600);
     let small = Options { value_bytes_min, block_bytes, run_bytes, segment_bytes, ..Options::default() };
     let options = Options { unsealed_bytes_max: 100, cache_bytes: 0, ..small };
@@ -51,7 +51,7 @@ fn put(key: &'static str, value: Vec<u8>, flags: PutFlags) -> Put {
 }
 
 /// A store with the keys `a` to `d` on disk, and a watcher of previous pairs.
-fn cold(disk: &MemoryDisk) -> (Store, synod_kv::watch::StreamId) {
+fn cold(disk: &SimDisk) -> (Store, synod_kv::watch::StreamId) {
     let mut store = store_on(disk, 10);
     store.put_off_reads();
     for key in ["a", "b", "c", "d"] {
@@ -91,9 +91,9 @@ fn compare(value: Vec<u8>) -> Op {
 /// Nothing that the event loop calls touches the disk: replies, events and ranges are left for another thread.
 #[test]
 fn the_event_loop_does_not_read() {
-    let disk = MemoryDisk::new();
+    let disk = SimDisk::new(0);
     let (mut store, stream) = cold(&disk);
-    let before = disk.operations();
+    let before = disk.calls();
     let replies = replying().map(|op| store.apply_op(&op, NodeId(1), Audience::Client).result.unwrap());
     assert!(replies.iter().all(|reply| reply.is_unread()));
     store.apply_op(&compare(vec![b'e'; 200]), NodeId(1), Audience::Client).result.unwrap();
@@ -104,7 +104,7 @@ fn the_event_loop_does_not_read() {
     store.view().hash_kv(0).unwrap();
     let batches = store.hub().take_unread(stream).unwrap();
     assert_eq!((batches.len(), store.hub().take_unread(stream).unwrap().len()), (2, 0));
-    assert_eq!(disk.operations(), before);
+    assert_eq!(disk.calls(), before);
     batches.iter().for_each(|batch| drop(batch.read().unwrap()));
     assert!(store.hub().take_unread(stream).is_none());
     replies.into_iter().for_each(|mut reply| reply.read().unwrap());
@@ -113,7 +113,7 @@ fn the_event_loop_does_not_read() {
 /// Once its job has run, a batch that compares and keeps values is applied without the disk, also for a proxy.
 #[test]
 fn operands_are_read_ahead() {
-    let disk = MemoryDisk::new();
+    let disk = SimDisk::new(0);
     let (mut store, _) = cold(&disk);
     store.keep_answers();
     let keeping = put("a", Vec::new(), PutFlags { ignore_value: true, prev_kv: true, ..PutFlags::default() });
@@ -125,24 +125,24 @@ fn operands_are_read_ahead() {
         [compare(vec![b'd'; 200]), Op::Once(Box::new(Once { client: ClientId(1), number: 1, request }))];
     let batch =
         ops.map(|op| Command { id: CommandId { origin: NodeId(1), number: 1 }, payload: op.payload() });
-    let before = disk.operations();
+    let before = disk.calls();
     let job = store.prefetch(&batch).unwrap();
-    assert_eq!(disk.operations(), before);
+    assert_eq!(disk.calls(), before);
     job();
-    disk.on_operation(|operation| {
-        assert_ne!(operation.kind, OperationKind::Read);
-        Fault::None
+    disk.on_call(|call, _| {
+        assert_ne!(call, Call::Read);
+        Ok(())
     });
     assert_eq!(batch.map(|command| store.apply(Index(1), &command, Audience::None).revision), [6, 7]);
     assert!(store.take_answers()[0].reply.result.as_ref().unwrap().is_unread());
-    disk.heal();
+    disk.disarm();
     assert_eq!(store.range(&get("a")).unwrap().kvs.iter().next().unwrap().value, [b'a'; 200]);
 }
 
 /// A damaged value fails the requests that need it. A command that depends on it changes nothing, and stops the member.
 #[test]
 fn damage_is_an_error() {
-    let disk = MemoryDisk::new();
+    let disk = SimDisk::new(0);
     let (mut store, stream) = cold(&disk);
     disk.names().iter().for_each(|name| disk.edit(name, |bytes| bytes.fill(0)));
     assert_eq!(store.range(&get("d")), Err(OpError::Unreadable));
@@ -175,7 +175,7 @@ fn a_whole_snapshot_is_replaced() {
     for round in 0..100 {
         old.apply_op(&Op::Put(put("k", vec![round; 5000], PutFlags::default())), NodeId(1), Audience::None);
     }
-    let (whole, mut store) = (old.freeze().into_bytes(), store_on(&MemoryDisk::new(), 10));
+    let (whole, mut store) = (old.freeze().into_bytes(), store_on(&SimDisk::new(0), 10));
     store.restore(&SnapshotRef::in_memory(Index(1), whole.clone().into())).unwrap();
     assert_eq!((store.wants_snapshot(), store.wants_snapshot()), (true, false));
     let own = saved(&store, &whole, &mut Rng::new(1));

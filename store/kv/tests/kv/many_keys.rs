@@ -1,8 +1,6 @@
 //! Many keys of many shapes, so that leaves split, shrink and disappear, and chunks are moved: compared with
 //! ordered maps.
 
-mod deferring;
-
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -23,7 +21,7 @@ fn key(rng: &mut Rng) -> Vec<u8> {
     }
 }
 
-fn apply(store: &mut Store, op: &Op) {
+pub(crate) fn apply(store: &mut Store, op: &Op) {
     let reply = store.apply_op(op, NodeId(1), Audience::None);
     assert!(reply.result.is_ok(), "{:?}", reply.result);
 }

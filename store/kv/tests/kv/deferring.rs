@@ -8,7 +8,7 @@ use synod_kv::op::{DeleteRange, Op, OpReply, Put, RangeRequest, Txn, TxnOp};
 use synod_kv::range::RangeCursor;
 use synod_kv::watch::{StreamId, WatchFlags, WatchOutput, WatchRequest};
 
-use crate::apply;
+use crate::many_keys::apply;
 
 const KEYS: u64 = 4000;
 

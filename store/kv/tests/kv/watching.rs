@@ -95,7 +95,7 @@ fn may_be_skipped(model: &Model, change: &Change) -> bool {
 /// Decodes events: deletion or not, the pair, the previous pair.
 fn events(batch: &EventBatch) -> Vec<(bool, Pair, Option<Pair>)> {
     fn pair(bytes: &[u8]) -> Pair {
-        crate::pair(KeyValue::parse(bytes).expect("a pair"))
+        crate::against_model::pair(KeyValue::parse(bytes).expect("a pair"))
     }
     fn field<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
         *bytes = &bytes[1..];
@@ -199,7 +199,7 @@ impl Watching {
             }
             store.hub().close_stream(stream.id);
         }
-        assert_eq!(store.hub().census(), synod_kv::watch::Census::default(), "{context}");
+        assert_eq!(store.hub().census(), synod_kv::watch::WatchCounts::default(), "{context}");
     }
 }
 

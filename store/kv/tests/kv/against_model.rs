@@ -1,14 +1,9 @@
 //! Random operations on two replicas of the store and on a naive model. After every step all replies, digests,
 //! hashes, snapshots and watch streams must agree.
 //!
-//! A failure names its seed: `SEED=n cargo test -p synod-kv --test against_model` runs that one alone.
-
-mod model;
-mod on_disk;
-mod watching;
+//! A failure names its seed: `SEED=n cargo test -p synod-kv against_model` runs that one alone.
 
 use bytes::{Bytes, BytesMut};
-use model::{Answer, Model, Pair, Revisions};
 use synod_core::{Audience, Command, CommandId, Frozen, Index, Machine, NodeId, Rng, SnapshotRef};
 use synod_kv::op::{
     Compare, CompareResult, CompareTarget, Content, DeleteRange, Op, OpReply, Put, PutFlags, RangeReply,
@@ -17,8 +12,11 @@ use synod_kv::op::{
 use synod_kv::range::RangeCursor;
 use synod_kv::record::KeyValue;
 use synod_kv::{OpError, Store};
-use synod_wal::MemoryDisk;
-use watching::Watching;
+use synod_wal::sim_disk::SimDisk;
+
+use crate::model::{Answer, Model, Pair, Revisions};
+use crate::on_disk;
+use crate::watching::Watching;
 
 const KEYS: [&[u8]; 9] = [b"\0", b"a", b"ab", b"abc", b"b", b"b\xff", b"c/1", b"c/2", b"\xff"];
 const ENDS: [&[u8]; 7] = [b"", b"\0", b"b", b"c", b"c0", b"d", b"ab"];
@@ -150,7 +148,7 @@ impl Draw {
     }
 }
 
-fn pair(pair: KeyValue<'_>) -> Pair {
+pub(crate) fn pair(pair: KeyValue<'_>) -> Pair {
     Pair {
         key: pair.key.to_vec(),
         revisions: Revisions { create: pair.create, modified: pair.modified, version: pair.version },
@@ -241,7 +239,7 @@ fn run(seed: u64, steps: u64, value_max: u64) {
     // With every other seed, one replica keeps its values in files and leaves its replies unread.
     let is_on_disk = seed % 4 >= 2;
     let mut store =
-        if is_on_disk { on_disk::store_on(&MemoryDisk::new(), 1 + seed as usize % 3) } else { Store::new() };
+        if is_on_disk { on_disk::store_on(&SimDisk::new(0), 1 + seed as usize % 3) } else { Store::new() };
     let mut twin = Store::new();
     if is_on_disk {
         store.put_off_reads();
@@ -329,7 +327,7 @@ fn the_store_agrees_with_the_model() {
 
 /// As above, many more times.
 #[test]
-#[ignore = "minutes: cargo test --release -p synod-kv --test against_model -- --ignored"]
+#[ignore = "long run: just prove"]
 fn the_store_agrees_with_the_model_at_length() {
     for seed in seeds(10_000..14_000) {
         run(seed, 150, 6);
