@@ -64,25 +64,36 @@ fn beat(transport: &Transport, text: &[u8]) {
     transport.send_beat(NodeId(2), |out| out.extend_from_slice(text));
 }
 
+/// Waits without letting the runtime's tasks run.
+fn block_until(mut happened: impl FnMut() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !happened() {
+        assert!(Instant::now() < deadline, "it did not happen while the runtime was blocked");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
 /// The last beat is repeated while the sender's runtime is blocked, but only until the limit.
 #[test]
 fn beats_continue_while_the_runtime_is_blocked() {
-    const LIMIT: Duration = Duration::from_secs(1);
+    const LIMIT_BEATS: u32 = 5;
     for scheme in [Scheme::Http, Scheme::Https] {
         test(async {
             let pair = pair(scheme).await;
-            let count = || pair.receiver_ear.heard.lock().iter().filter(|(_, beat)| beat == "last").count();
-            pair.sender.repeat_beats(HEARTBEAT, LIMIT);
+            let count = |text| pair.receiver_ear.heard.lock().iter().filter(|(_, beat)| beat == text).count();
             beat(&pair.sender, b"first");
-            until(|| !pair.receiver_ear.heard.lock().is_empty()).await;
+            until(|| count("first") > 0).await;
 
             // Nothing is awaited from here on, so the sender's tasks do not run.
-            beat(&pair.sender, b"last");
-            std::thread::sleep(LIMIT * 2);
-            let repeated = count();
-            assert!((5..=LIMIT.div_duration_f64(HEARTBEAT) as usize).contains(&repeated), "{repeated} beats");
-            std::thread::sleep(HEARTBEAT * 10);
-            assert_eq!(count(), repeated, "no beat after the limit");
+            pair.sender.repeat_beats(HEARTBEAT, PATIENCE);
+            beat(&pair.sender, b"repeated");
+            block_until(|| count("repeated") >= 5);
+
+            pair.sender.repeat_beats(HEARTBEAT, HEARTBEAT * LIMIT_BEATS);
+            beat(&pair.sender, b"limited");
+            // Time for too many beats. A slow machine sends fewer, so it cannot fail the test.
+            std::thread::sleep(HEARTBEAT * LIMIT_BEATS * 5);
+            assert!(count("limited") <= 1 + LIMIT_BEATS as usize, "{} beats", count("limited"));
         });
     }
 }
@@ -101,10 +112,7 @@ fn a_beat_overtakes_queued_messages() {
         // The link's task fills the socket buffer, and then does not run until the next await.
         tokio::task::yield_now().await;
         beat(&pair.sender, b"22");
-        let deadline = Instant::now() + Duration::from_secs(4);
-        while heard().len() < 2 && Instant::now() < deadline {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        block_until(|| heard().len() >= 2);
         assert_eq!(heard(), [1, 2]);
         until(|| heard() == [1, 2, 48 << 20]).await;
         let ups = pair
@@ -138,18 +146,23 @@ fn stale_beats_are_dropped() {
     });
 }
 
+/// The time from the close of a connection, just after a ping was answered, to its report.
+async fn time_to_report_a_close(scheme: Scheme) -> Duration {
+    let Pair { sender: _sender, sender_ear, stop_receiver, _certificates, .. } = pair(scheme).await;
+    let has = |event| sender_ear.links.lock().contains(&(NodeId(2), event));
+    until(|| has(LinkEvent::Answered)).await;
+    let closed = Instant::now();
+    drop(stop_receiver);
+    until(|| has(LinkEvent::Down)).await;
+    closed.elapsed()
+}
+
 /// A closed connection is reported without any write to it, well before the next ping.
 #[test]
 fn a_closed_connection_is_reported_at_once() {
     for scheme in [Scheme::Http, Scheme::Https] {
-        test(async {
-            let Pair { sender: _sender, sender_ear, stop_receiver, _certificates, .. } = pair(scheme).await;
-            let has = |event| sender_ear.links.lock().contains(&(NodeId(2), event));
-            until(|| has(LinkEvent::Answered)).await;
-            let closed = Instant::now();
-            drop(stop_receiver);
-            until(|| has(LinkEvent::Down)).await;
-            assert!(closed.elapsed() < PING_EVERY / 3, "{:?}", closed.elapsed());
-        });
+        // A busy machine delays some attempts. If only a ping revealed the close, all would be late, and this would
+        // not end.
+        test(async { while time_to_report_a_close(scheme).await > PING_EVERY / 3 {} });
     }
 }

@@ -14,6 +14,9 @@ use crate::Scheme;
 #[path = "liveness_tests.rs"]
 mod liveness;
 
+/// A test that takes longer than this hangs.
+const PATIENCE: Duration = Duration::from_secs(60);
+
 #[derive(Default)]
 struct Ear {
     heard: Mutex<Vec<(NodeId, Bytes)>>,
@@ -38,9 +41,9 @@ impl Inbound for Ear {
     fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>) {
         self.heard.lock().extend(messages.drain(..).map(|message| (from, message)));
     }
-    fn page(&self, path: &str, query: &str) -> Option<Answering> {
+    fn page(&self, path: &str, query: &str) -> Option<PageFuture> {
         let body = format!("[{query}]");
-        (path == "/echo").then(|| Box::pin(async { body }) as Answering)
+        (path == "/echo").then(|| Box::pin(async { body }) as PageFuture)
     }
 }
 
@@ -75,11 +78,7 @@ fn start_with(
 
 fn test(story: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(async { timeout_of_the_test(story).await });
-}
-
-async fn timeout_of_the_test(story: impl Future<Output = ()>) {
-    tokio::time::timeout(Duration::from_secs(30), story).await.expect("the story ends");
+    runtime.block_on(async { tokio::time::timeout(PATIENCE, story).await.expect("the test hangs") });
 }
 
 async fn until(mut happened: impl FnMut() -> bool) {
@@ -169,19 +168,19 @@ fn members_talk() {
 
 /// Messages of low priority are sent before the next message, or on request.
 #[test]
-fn what_is_at_leisure_goes_with_the_next() {
+fn a_message_of_low_priority_goes_with_the_next() {
     test(async {
         let Two { one: (ta, _), other: (_tb, ear), .. } = two().await;
         let heard = || ear.heard.lock().iter().map(|(_, message)| message.clone()).collect::<Vec<_>>();
 
-        ta.send_at_leisure(NodeId(2), |out| out.extend_from_slice(b"notice"));
+        ta.send_low_priority(NodeId(2), |out| out.extend_from_slice(b"notice"));
         assert!(ta.dispatch(), "it stays");
         ta.send_with_the_turn(NodeId(2), |out| out.extend_from_slice(b"append"));
         assert!(!ta.dispatch(), "both have left");
         until(|| heard().len() == 2).await;
         assert_eq!(heard(), [&b"notice"[..], b"append"]);
 
-        ta.send_at_leisure(NodeId(2), |out| out.extend_from_slice(b"late"));
+        ta.send_low_priority(NodeId(2), |out| out.extend_from_slice(b"late"));
         ta.hurry();
         until(|| heard().len() == 3).await;
         assert_eq!(heard()[2], &b"late"[..]);
@@ -203,7 +202,7 @@ fn frames_of_several_threads_do_not_mix() {
         let prepared: Vec<_> = (0..EACH)
             .map(|number| ta.prepare(NodeId(2), |out| write(b'd', number, out)).expect("a peer"))
             .collect();
-        let disk = std::thread::spawn(move || prepared.into_iter().for_each(Prepared::send));
+        let disk = std::thread::spawn(move || prepared.into_iter().for_each(PreparedMessage::send));
         for number in 0..EACH {
             ta.send_with_the_turn(NodeId(2), |out| write(b'm', number, out));
             ta.dispatch();

@@ -3,29 +3,24 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::join_all;
 use prost::Message;
 use synod_api::{Method, etcdserverpb as pb};
 use synod_front::http::Access;
 use synod_front::options::ConnectionLimits;
 use synod_front::service::Options;
-use synod_http2::frame::{self, Head, flag, kind, setting};
+use synod_http2::frame::{self, flag, kind, setting};
 use synod_http2::hpack;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::calls::put;
-use crate::client::{Grpc, PATIENCE, framed, send, soon};
+use crate::client::{Grpc, PATIENCE, ask, connect_with, framed, next_frame, preface, put_call, send, soon};
 use crate::fake::Served;
 
 async fn still_serves(served: &Served) {
     let grpc = Grpc::connect(served.address).await;
     let _: pb::PutResponse = grpc.call(Method::Put, &put("alive", "yes")).await.one();
-}
-
-/// A server that does not cut off calls at shutdown, however slow the machine is.
-async fn patient_server() -> Served {
-    let limits = ConnectionLimits { drain: PATIENCE, ..ConnectionLimits::default() };
-    Served::within(Options::default(), Access::new(vec![], vec![]), limits).await
 }
 
 /// Truncated, compressed, repeated, missing, invalid and too long messages are refused.
@@ -85,28 +80,16 @@ async fn urls_as_authority() {
         block.push(value.len() as u8);
         block.extend_from_slice(value.as_bytes());
     }
-    let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
-        let mut out = (payload.len() as u32).to_be_bytes()[1..].to_vec();
-        out.extend_from_slice(&[kind, flags, 0, 0, 0, stream]);
-        out.extend_from_slice(payload);
-        out
-    };
-    let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-    bytes.extend(frame(4, 0, 0, b""));
-    bytes.extend(frame(1, 4, 1, &block));
-    bytes.extend(frame(0, 1, 1, &framed(&put("a", "b").encode_to_vec())));
-    let mut stream = TcpStream::connect(served.address).await.unwrap();
-    stream.write_all(&bytes).await.unwrap();
+    let mut out = preface(&[]);
+    put_call(&mut out, 1, &block, &framed(&put("a", "b").encode_to_vec()));
+    let mut socket = connect_with(served.address, out).await;
+    let mut buffer = BytesMut::new();
     loop {
-        let mut head = [0; 9];
-        soon(stream.read_exact(&mut head)).await.unwrap();
-        let length = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
-        let mut payload = vec![0; length];
-        soon(stream.read_exact(&mut payload)).await.unwrap();
-        assert_ne!(head[3], 3, "the stream was reset");
-        if head[3] == 0 {
+        let head = soon(next_frame(&mut socket, &mut buffer)).await;
+        assert_ne!(head.kind, kind::RST_STREAM);
+        if head.kind == kind::DATA {
             // The response has a message, so the call succeeded.
-            assert!(payload.len() > 5);
+            assert!(head.length > 5);
             break;
         }
     }
@@ -125,10 +108,11 @@ async fn wrong_kinds_of_requests() {
         let ended = grpc.raw(Method::Put.path(), &[("content-type", kind)], body).await;
         assert_eq!(ended.code, Some(0), "{kind}");
     }
-    let old = "POST /etcdserverpb.KV/Put HTTP/1.1\r\nhost: a\r\ncontent-type: application/grpc\r\nconnection: close\r\n\r\n";
-    assert_eq!(send(served.address, old).await.status, 505);
-    let large = format!("GET /version HTTP/1.1\r\nhost: a\r\nx: {}\r\n\r\n", "x".repeat(1 << 20));
-    assert_eq!(send(served.address, large).await.status, 431);
+    let old =
+        ask(served.address, "POST", Method::Put.path(), &[("content-type", "application/grpc")], "").await;
+    assert_eq!(old.status, 505);
+    let large = ask(served.address, "GET", "/version", &[("x", &"x".repeat(1 << 20))], "").await;
+    assert_eq!(large.status, 431);
     still_serves(&served).await;
 }
 
@@ -156,8 +140,7 @@ async fn invalid_protocols() {
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nnonsense nonsense",
         b"\r\n\r\n\0\0\0",
     ] {
-        let mut stream = TcpStream::connect(served.address).await.unwrap();
-        stream.write_all(bytes).await.unwrap();
+        let mut stream = connect_with(served.address, bytes).await;
         stream.shutdown().await.unwrap();
         let mut rest = Vec::new();
         let _ = soon(stream.read_to_end(&mut rest)).await;
@@ -168,20 +151,15 @@ async fn invalid_protocols() {
 /// A connection without a complete request head is closed after a timeout; one that waits on an open stream is not.
 #[tokio::test]
 async fn slow_requests_time_out() {
-    let limits =
-        ConnectionLimits { header_timeout: Duration::from_millis(100), ..ConnectionLimits::default() };
+    let limits = ConnectionLimits { header_timeout: Duration::from_secs(1), ..ConnectionLimits::default() };
     let everybody = Access::new(vec![], vec![]);
     let served = Served::within(Options::default(), everybody, limits).await;
     let grpc = Grpc::connect(served.address).await;
     let mut watch = grpc.open(Method::Watch.path(), &[]).await;
     watch.say(&crate::watching::create("a", ""));
     let _: pb::WatchResponse = watch.read().await;
-    for beginning in ["", "P", "PRI * HTTP/2.0", "GET /health HTTP/1.1\r\nhost: a\r\nx-slow: "] {
-        let mut stream = TcpStream::connect(served.address).await.unwrap();
-        stream.write_all(beginning.as_bytes()).await.unwrap();
-        let mut rest = Vec::new();
-        let _ = soon(stream.read_to_end(&mut rest)).await;
-    }
+    let beginnings = ["", "P", "PRI * HTTP/2.0", "GET /health HTTP/1.1\r\nhost: a\r\nx-slow: "];
+    join_all(beginnings.map(|beginning| send(served.address, beginning))).await;
     let _: pb::PutResponse = grpc.call(Method::Put, &put("a", "b")).await.one();
     let event: pb::WatchResponse = watch.read().await;
     assert_eq!(event.events.len(), 1);
@@ -199,14 +177,14 @@ async fn graceful_shutdown() {
     assert_eq!(watch.end().await.failed(), (14, "etcdserver: server stopped"));
     drop(grpc);
     let address = served.address;
-    tokio::time::timeout(Duration::from_secs(20), served.listening).await.expect("it stops").unwrap();
+    soon(served.listening).await.unwrap();
     assert!(TcpStream::connect(address).await.is_err());
 }
 
 /// Long values, which are written in the background, arrive whole; so do those that a shutdown finds under way.
 #[tokio::test]
 async fn long_values_arrive_whole() {
-    let served = patient_server().await;
+    let served = Served::start().await;
     let grpc = Grpc::connect(served.address).await;
     let read_again_and_again = async |number: u8| {
         let key = Bytes::from(vec![b'k', number]);
@@ -219,7 +197,7 @@ async fn long_values_arrive_whole() {
             assert!(found.kvs[0].value == value);
         }
     };
-    futures_util::future::join_all((0..4).map(read_again_and_again)).await;
+    join_all((0..4).map(read_again_and_again)).await;
 
     let range =
         pb::RangeRequest { key: Bytes::from_static(b"k\0"), serializable: true, ..Default::default() };
@@ -245,12 +223,10 @@ async fn long_values_arrive_whole() {
 #[tokio::test]
 async fn an_error_closes_without_a_reset() {
     let served = Served::start().await;
-    let mut out = BytesMut::from(frame::PREFACE.as_slice());
-    frame::put_settings(&mut out, &[]);
+    let mut out = preface(&[]);
     frame::put_head(&mut out, 0, kind::PUSH_PROMISE, 0, 1);
     out.resize(100_000, 0);
-    let mut socket = TcpStream::connect(served.address).await.unwrap();
-    socket.write_all(&out).await.unwrap();
+    let mut socket = connect_with(served.address, &out).await;
     let mut received = Vec::new();
     soon(socket.read_to_end(&mut received)).await.unwrap();
     assert!(received.ends_with(b"clients must not push"));
@@ -261,10 +237,7 @@ async fn an_error_closes_without_a_reset() {
 async fn idle_clients_do_not_delay_a_shutdown() {
     let limits = ConnectionLimits { drain: PATIENCE * 10, ..ConnectionLimits::default() };
     let served = Served::within(Options::default(), Access::new(vec![], vec![]), limits).await;
-    let mut out = BytesMut::from(frame::PREFACE.as_slice());
-    frame::put_settings(&mut out, &[]);
-    let mut idle = TcpStream::connect(served.address).await.unwrap();
-    idle.write_all(&out).await.unwrap();
+    let mut idle = connect_with(served.address, preface(&[])).await;
     soon(idle.read_u8()).await.unwrap();
     served.stop();
     soon(served.listening).await.unwrap();
@@ -282,8 +255,7 @@ async fn late_readers_get_everything() {
 
     let range = pb::RangeRequest { key: Bytes::from("large"), ..Default::default() };
     let message = framed(&range.encode_to_vec());
-    let mut out = BytesMut::from(&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..]);
-    frame::put_settings(&mut out, &[(setting::INITIAL_WINDOW_SIZE, 1 << 30)]);
+    let mut out = preface(&[(setting::INITIAL_WINDOW_SIZE, 1 << 30)]);
     frame::put_window_update(&mut out, 0, 1 << 30);
     let mut block = BytesMut::new();
     for (name, value) in [
@@ -296,16 +268,11 @@ async fn late_readers_get_everything() {
         hpack::put_remembered(&mut block, name.as_bytes(), value.as_bytes());
     }
     for call in 0..CALLS {
-        let stream = 2 * call + 1;
-        frame::put_head(&mut out, block.len(), kind::HEADERS, flag::END_HEADERS, stream);
-        out.extend_from_slice(&block);
-        frame::put_head(&mut out, message.len(), kind::DATA, flag::END_STREAM, stream);
-        out.extend_from_slice(&message);
+        put_call(&mut out, 2 * call + 1, &block, &message);
         // From now on the fields are indices of the dynamic table.
         block = BytesMut::from(&[0xc2, 0xc1, 0xc0, 0xbf, 0xbe][..]);
     }
-    let mut socket = TcpStream::connect(served.address).await.unwrap();
-    socket.write_all(&out).await.unwrap();
+    let mut socket = connect_with(served.address, &out).await;
     still_serves(&served).await;
 
     // Within seconds: a response that the connection forgot to poll would only arrive with its next timer tick.
@@ -313,12 +280,9 @@ async fn late_readers_get_everything() {
         let (mut data, mut ended) = (0, 0);
         let mut read = BytesMut::new();
         while ended < CALLS {
-            assert!(socket.read_buf(&mut read).await.unwrap() > 0);
-            while let Some(head) = Head::read(&read).filter(|head| read.len() >= frame::HEAD + head.length) {
-                let _ = read.split_to(frame::HEAD + head.length);
-                data += if head.kind == kind::DATA { head.length } else { 0 };
-                ended += u32::from(head.stream > 0 && head.has(flag::END_STREAM));
-            }
+            let head = next_frame(&mut socket, &mut read).await;
+            data += if head.kind == kind::DATA { head.length } else { 0 };
+            ended += u32::from(head.stream > 0 && head.has(flag::END_STREAM));
         }
         data
     })

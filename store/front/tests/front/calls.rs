@@ -80,8 +80,8 @@ async fn reads_that_arrive_together() {
         let value = reply.kvs.first().map(|pair| std::str::from_utf8(&pair.value).unwrap());
         assert!(value == expected, "read {number}");
     }
-    let fences = served.backend.fences.load(Ordering::Relaxed);
-    assert!((1..60).contains(&fences), "{fences} fences for 60 reads");
+    let barriers = served.backend.barriers.load(Ordering::Relaxed);
+    assert!((1..60).contains(&barriers), "{barriers} fences for 60 reads");
 }
 
 /// A range over many keys has the same response in one message, in pieces, and over RangeStream.

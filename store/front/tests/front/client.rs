@@ -1,14 +1,15 @@
-//! A gRPC client that can send invalid data, and a plain HTTP/1.1 client.
+//! The tests' clients, all of which can send invalid data: gRPC, plain HTTP/1.1, and single HTTP/2 frames.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use h2::client::SendRequest;
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, Request};
 use prost::Message;
 use synod_api::Method;
+use synod_http2::frame::{self, Head, flag, kind};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -212,6 +213,13 @@ impl Plain {
     }
 }
 
+/// Connects and sends bytes as they are.
+pub(crate) async fn connect_with(address: SocketAddr, bytes: impl AsRef<[u8]>) -> TcpStream {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(bytes.as_ref()).await.unwrap();
+    stream
+}
+
 /// Sends bytes as they are, and reads until the server closes the connection.
 pub(crate) async fn send(address: SocketAddr, request: impl AsRef<[u8]>) -> Plain {
     let mut stream = TcpStream::connect(address).await.unwrap();
@@ -227,14 +235,64 @@ pub(crate) async fn send(address: SocketAddr, request: impl AsRef<[u8]>) -> Plai
     Plain { status, head: head.to_ascii_lowercase(), body: body.to_owned() }
 }
 
+/// The text of an HTTP/1.1 request. `headers` may replace `host`, and `content-length` by `transfer-encoding`.
+pub(crate) fn request(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> String {
+    let has = |wanted| headers.iter().any(|(name, _)| *name == wanted);
+    let mut text = format!("{method} {path} HTTP/1.1\r\n");
+    if !has("host") {
+        text += "host: localhost\r\n";
+    }
+    if !body.is_empty() && !has("transfer-encoding") {
+        text += &format!("content-length: {}\r\n", body.len());
+    }
+    for (name, value) in headers {
+        text += &format!("{name}: {value}\r\n");
+    }
+    text + "\r\n" + body
+}
+
+/// Makes one request on a connection of its own.
+pub(crate) async fn ask(
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> Plain {
+    let headers = [headers, &[("connection", "close")]].concat();
+    send(address, request(method, path, &headers, body)).await
+}
+
 pub(crate) async fn get(address: SocketAddr, path: &str) -> Plain {
-    send(address, format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")).await
+    ask(address, "GET", path, &[], "").await
 }
 
 pub(crate) async fn post(address: SocketAddr, path: &str, body: &str) -> Plain {
-    let length = body.len();
-    let head = format!(
-        "POST {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n"
-    );
-    send(address, head + body).await
+    ask(address, "POST", path, &[], body).await
+}
+
+/// The start of an HTTP/2 connection, for frames that `h2` would not send.
+pub(crate) fn preface(settings: &[(u16, u32)]) -> BytesMut {
+    let mut out = BytesMut::from(frame::PREFACE.as_slice());
+    frame::put_settings(&mut out, settings);
+    out
+}
+
+/// Appends the frames of a unary call with this header block.
+pub(crate) fn put_call(out: &mut BytesMut, stream: u32, block: &[u8], message: &[u8]) {
+    frame::put_head(out, block.len(), kind::HEADERS, flag::END_HEADERS, stream);
+    out.extend_from_slice(block);
+    frame::put_head(out, message.len(), kind::DATA, flag::END_STREAM, stream);
+    out.extend_from_slice(message);
+}
+
+/// The head of the next frame; its payload is dropped. `buffer` keeps what was read beyond it.
+pub(crate) async fn next_frame(socket: &mut TcpStream, buffer: &mut BytesMut) -> Head {
+    loop {
+        if let Some(head) = Head::read(buffer).filter(|head| buffer.len() >= frame::HEAD + head.length) {
+            buffer.advance(frame::HEAD + head.length);
+            return head;
+        }
+        assert!(socket.read_buf(buffer).await.unwrap() > 0, "the connection was closed");
+    }
 }

@@ -69,7 +69,7 @@ async fn kubernetes_calls_take_the_fast_path() {
     for ended in join_all((0..60).map(|_| grpc.with(Method::Range, &fast, &list))).await {
         assert_eq!(listed, ended.one());
     }
-    assert!(served.backend.fences.load(Relaxed) < 60);
+    assert!(served.backend.barriers.load(Relaxed) < 60);
     served.backend.set_leader(None);
     let local = pb::RangeRequest { serializable: true, ..list };
     assert_eq!(grpc.with(Method::Range, &fast, &local).await.failed(), (14, "etcdserver: no leader"));
@@ -114,11 +114,11 @@ async fn each_call_has_its_own_deadline() {
 async fn a_write_that_the_node_drops_has_expired() {
     let (served, grpc) = Grpc::start().await;
     served.backend.stuck.store(true, Relaxed);
-    let (short, pair) = (go_client("50m"), put("a", "1"));
+    let (short, pair) = (go_client("1S"), put("a", "1"));
     let (ended, ()) = tokio::join!(grpc.with(Method::Put, &short, &pair), async {
         let (_, waiter) = next_blocked(&served).await;
-        // Blocks the runtime, and with it the timer.
-        std::thread::sleep(Duration::from_millis(50));
+        // Blocks the runtime, and with it the timer, until the deadline has passed.
+        std::thread::sleep(Duration::from_secs(1));
         waiter.complete(Err(Failure::Stopped));
     });
     assert_eq!(ended.failed(), EXCEEDED);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use synod_core::{Audience, NodeId, Role, Time};
 use synod_front::backend::{
-    Backend, Identity, Image, LeaseTime, MemberChange, MemberInfo, SharedStore, Standing, Waiter,
+    Backend, Identity, Image, LeaseTime, MemberChange, MemberInfo, MemberStatus, SharedStore, Waiter,
 };
 use synod_front::call::session::Place;
 use synod_front::call::wakers::WatchWakers;
@@ -38,7 +38,7 @@ pub(crate) struct Fake {
     /// Whether proposals and fences block forever.
     pub(crate) stuck: AtomicBool,
     /// How many fences were requested.
-    pub(crate) fences: AtomicUsize,
+    pub(crate) barriers: AtomicUsize,
     /// The blocked proposals.
     pub(crate) blocked: Mutex<Vec<(Op, Waiter)>>,
 }
@@ -56,7 +56,7 @@ impl Fake {
             learner: AtomicBool::new(false),
             modest: AtomicBool::new(false),
             stuck: AtomicBool::new(false),
-            fences: AtomicUsize::new(0),
+            barriers: AtomicUsize::new(0),
             blocked: Mutex::default(),
         };
         fake.store.write().promote_lessor(fake.now(), Duration::ZERO);
@@ -112,7 +112,7 @@ impl Backend for Fake {
     }
 
     fn place(&self) -> Place {
-        Place::Index(self.standing().applied)
+        Place::Index(self.status().applied)
     }
 
     async fn reach(&self, places: Vec<Place>) -> Result<(), Failure> {
@@ -122,9 +122,9 @@ impl Backend for Fake {
         }
     }
 
-    fn standing(&self) -> Standing {
+    fn status(&self) -> MemberStatus {
         let role = if self.learner.load(Ordering::Relaxed) { Role::Learner } else { Role::Leader };
-        Standing {
+        MemberStatus {
             role,
             leader: *self.leader.borrow(),
             coordinator: *self.leader.borrow(),
@@ -150,8 +150,8 @@ impl Backend for Fake {
         waiter.complete(Ok(reply));
     }
 
-    async fn fence(&self) -> Result<(), Failure> {
-        self.fences.fetch_add(1, Ordering::Relaxed);
+    async fn read_barrier(&self) -> Result<(), Failure> {
+        self.barriers.fetch_add(1, Ordering::Relaxed);
         self.unless_stuck().await;
         match *self.leader.borrow() {
             Some(_) => Ok(()),
@@ -245,7 +245,8 @@ impl Served {
     }
 
     pub(crate) async fn with(options: Options, access: Access) -> Served {
-        let limits = ConnectionLimits { drain: Duration::from_millis(500), ..ConnectionLimits::default() };
+        // A shutdown cuts off no call, however slow the machine is.
+        let limits = ConnectionLimits { drain: crate::client::PATIENCE, ..ConnectionLimits::default() };
         Served::within(options, access, limits).await
     }
 

@@ -8,8 +8,13 @@ use synod_front::service::Options;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use crate::client::{get, post, send, soon};
+use crate::client::{ask, connect_with, get, post, request, soon};
 use crate::fake::Served;
+
+/// A piece of a chunked body; the empty one ends it.
+fn chunk(text: &str) -> String {
+    format!("{:x}\r\n{text}\r\n", text.len())
+}
 
 /// Calls work as JSON, also below the older prefix and with a chunked body; zero values are omitted.
 #[tokio::test]
@@ -27,11 +32,9 @@ async fn calls_as_json() {
     assert_eq!(none.json(), json!({ "header": header("2") }));
     let members = post(served.address, "/v3/cluster/member/list", "").await;
     assert_eq!(members.json()["members"][0]["ID"], "7");
-    let chunked = concat!(
-        "POST /v3/kv/range HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ntransfer-encoding: chunked\r\n",
-        "expect: 100-continue\r\n\r\n7\r\n{\"key\":\r\n7\r\n\"YQ==\"}\r\n0\r\n\r\n"
-    );
-    assert_eq!(send(served.address, chunked).await.json()["count"], "1");
+    let headers = [("transfer-encoding", "chunked"), ("expect", "100-continue")];
+    let body = [r#"{"key":"#, r#""YQ=="}"#, ""].map(chunk).concat();
+    assert_eq!(ask(served.address, "POST", "/v3/kv/range", &headers, &body).await.json()["count"], "1");
 }
 
 /// Errors have code and text under both names that clients look for, with the HTTP status of the code.
@@ -106,11 +109,9 @@ async fn malformed_json() {
 #[tokio::test]
 async fn watches_as_lines() {
     let served = Served::start().await;
-    let mut stream = BufReader::new(TcpStream::connect(served.address).await.unwrap());
     let create = r#"{"create_request":{"key":"YQ==","range_end":"Yg=="}}"#;
-    let head = "POST /v3/watch HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n";
-    let chunk = |text: &str| format!("{:x}\r\n{text}\r\n", text.len());
-    stream.get_mut().write_all((head.to_owned() + &chunk(create)).as_bytes()).await.unwrap();
+    let start = request("POST", "/v3/watch", &[("transfer-encoding", "chunked")], &chunk(create));
+    let mut stream = BufReader::new(connect_with(served.address, start).await);
     let mut lines = Vec::new();
     let mut until = async |stream: &mut BufReader<TcpStream>, count: usize| {
         while lines.len() < count {
@@ -258,18 +259,15 @@ async fn figures() {
 async fn hosts_and_origins() {
     let access = Access::new(vec!["localhost".to_owned()], vec!["https://good.example".to_owned()]);
     let served = Served::with(Options::default(), access).await;
-    let ask = async |method: &str, host: &str, origin: &str| {
-        let origin = if origin.is_empty() { String::new() } else { format!("origin: {origin}\r\n") };
-        let request =
-            format!("{method} /v3/kv/range HTTP/1.1\r\nhost: {host}\r\n{origin}connection: close\r\n\r\n");
-        send(served.address, request).await
+    let call = async |method, headers: &[(&str, &str)]| {
+        ask(served.address, method, "/v3/kv/range", headers, "").await
     };
-    assert_eq!(ask("POST", "evil.example", "").await.status, 421);
-    let allowed = ask("OPTIONS", "localhost:2379", "https://good.example").await;
+    assert_eq!(call("POST", &[("host", "evil.example")]).await.status, 421);
+    let allowed = call("OPTIONS", &[("host", "localhost:2379"), ("origin", "https://good.example")]).await;
     assert_eq!(allowed.status, 200);
     assert!(allowed.head.contains("access-control-allow-origin: https://good.example"));
     assert!(allowed.head.contains("access-control-allow-methods: post, get, options, put, delete"));
-    let foreign = ask("OPTIONS", "localhost", "https://evil.example").await;
+    let foreign = call("OPTIONS", &[("origin", "https://evil.example")]).await;
     assert!(!foreign.head.contains("access-control"));
 }
 
@@ -278,10 +276,7 @@ async fn hosts_and_origins() {
 async fn metadata_as_headers() {
     let served = Served::start().await;
     let call = async |name: &str, value: &str| {
-        let request = format!(
-            "POST /v3/kv/range HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{name}: {value}\r\ncontent-length: 14\r\n\r\n{{\"key\":\"YQ==\"}}"
-        );
-        send(served.address, request).await
+        ask(served.address, "POST", "/v3/kv/range", &[(name, value)], r#"{"key":"YQ=="}"#).await
     };
     assert_eq!(call("synod-consistency", "eventual").await.status, 200);
     assert_eq!(call("synod-consistency", "strongest").await.status, 400);

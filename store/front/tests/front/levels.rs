@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use serde_json::json;
 use synod_api::{Method, etcdserverpb as pb};
 
-use crate::client::{Grpc, post, send};
+use crate::client::{Grpc, ask, post};
 use crate::fake::Served;
 
 fn put() -> pb::PutRequest {
@@ -62,10 +62,8 @@ async fn foreign_tokens_are_refused_with_the_reason() {
             let (was, message) = ended.failed();
             assert!(was == code && message.contains(why), "{method:?} {text}: {was} {message}");
         }
-        let request = format!(
-            "POST /v3/kv/range HTTP/1.1\r\nhost: a\r\nconnection: close\r\nsynod-session: {text}\r\ncontent-length: 14\r\n\r\n{{\"key\":\"YQ==\"}}"
-        );
-        let plain = send(served.address, request).await;
+        let headers = [("synod-session", text.as_str())];
+        let plain = ask(served.address, "POST", "/v3/kv/range", &headers, r#"{"key":"YQ=="}"#).await;
         assert!(plain.json()["message"].as_str().is_some_and(|said| said.contains(why)), "{plain:?}");
     }
 }

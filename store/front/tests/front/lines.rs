@@ -1,13 +1,9 @@
 //! The Lock and the Election service: order, notifications, and clients that disconnect.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use synod_api::{Method, etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 
-use crate::client::{Call, Grpc, PATIENCE, get, post};
+use crate::client::{Call, Grpc, PATIENCE, connect_with, get, post, request, soon};
 use crate::fake::Served;
 
 async fn lease(grpc: &Grpc, id: i64) -> i64 {
@@ -88,11 +84,8 @@ async fn cancelled_calls_leave_the_queue() {
     let late = grpc.with(Method::Lock, &[("grpc-timeout", "50m")], &lock(lease(&grpc, 6).await)).await;
     assert_eq!(late.failed(), (4, "context deadline exceeded"));
     until_so_many(&grpc, 1).await;
-    let mut plain = TcpStream::connect(served.address).await.unwrap();
-    let body = r#"{"name":"Z2F0ZQ=="}"#;
-    let request =
-        format!("POST /v3/lock/lock HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-    plain.write_all(request.as_bytes()).await.unwrap();
+    let plain =
+        connect_with(served.address, request("POST", "/v3/lock/lock", &[], r#"{"name":"Z2F0ZQ=="}"#)).await;
     until_so_many(&grpc, 2).await;
     drop(plain);
     until_so_many(&grpc, 1).await;
@@ -138,7 +131,7 @@ async fn waiting_ends_with_the_lease_and_with_the_member() {
     assert_eq!(leaderless.end().await.failed(), (14, "etcdserver: no leader"));
     served.stop();
     assert_eq!(waiting.end().await.failed(), (14, "etcdserver: server stopped"));
-    tokio::time::timeout(Duration::from_secs(20), served.listening).await.expect("it stops").unwrap();
+    soon(served.listening).await.unwrap();
 }
 
 /// Campaign, proclaim, observe, resign: every value of a leader is observed, then those of the next one.

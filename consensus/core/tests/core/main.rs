@@ -1,0 +1,3 @@
+//! Quorums and configuration changes against tables of expected results.
+
+mod tables;

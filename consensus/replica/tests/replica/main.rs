@@ -1,0 +1,3 @@
+//! A replica with a protocol and a state machine.
+
+mod bases;

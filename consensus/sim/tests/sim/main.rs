@@ -1,0 +1,3 @@
+//! The simulator without the store. `lab/simulate/tests/` has the simulated clusters.
+
+mod script;

@@ -1,0 +1,269 @@
+//! Nodes in one process, with real sockets and files.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use synod::protocol::{Described, MultiPaxos, Paxos, PrimaryBackup, Raft};
+use synod::{BoxError, Config, Error, Node, RequestId, StateMachine};
+use tempfile::TempDir;
+
+/// A list of numbers; the reply is its length.
+#[derive(Default)]
+struct List(Vec<u64>);
+
+#[derive(Serialize, Deserialize)]
+enum Command {
+    Push(u64),
+    Panic,
+    /// Needs a self-describing format.
+    Json(serde_json::Value),
+}
+
+impl StateMachine for List {
+    type Command = Command;
+    type Reply = usize;
+
+    fn apply(&mut self, command: Command) -> usize {
+        let Command::Push(number) = command else { panic!("a planted bug") };
+        self.0.push(number);
+        self.0.len()
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        synod::encode(&self.0)
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
+        self.0 = synod::decode(snapshot)?;
+        Ok(())
+    }
+}
+
+/// The addresses of four nodes, and a directory for their data.
+struct Site(Vec<String>, TempDir, usize);
+
+impl Site {
+    fn with_founders(founders: usize) -> Site {
+        let ports = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        Site(
+            ports.map(|port| port.local_addr().unwrap().to_string()).into(),
+            tempfile::tempdir().unwrap(),
+            founders,
+        )
+    }
+
+    fn config(&self, id: u64) -> Config {
+        self.config_in(id, &self.1.path().join(id.to_string()))
+    }
+
+    fn config_in(&self, id: u64, directory: &Path) -> Config {
+        let founders = (1..).zip(self.0[..self.2].to_vec());
+        let config = Config::new(id, directory, founders);
+        // Another test may get a port that this one has used.
+        config.cluster_name(self.1.path().to_string_lossy()).request_timeout(Duration::from_secs(30))
+    }
+
+    async fn start<P: Described + Send + 'static>(
+        &self,
+        change: impl Fn(Config) -> Config,
+    ) -> Vec<Node<List>> {
+        let starts =
+            (1..=self.2 as u64).map(|id| Node::start_with::<P>(change(self.config(id)), List::default()));
+        let nodes: Vec<_> = join_all(starts).await.into_iter().map(Result::unwrap).collect();
+        for node in &nodes {
+            until(async || node.read(|_| ()).await.is_ok()).await;
+        }
+        nodes
+    }
+}
+
+async fn until(mut holds: impl AsyncFnMut() -> bool) {
+    for _ in 0..1200 {
+        if holds().await {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    panic!("not within a minute");
+}
+
+async fn refusal(config: Config) -> String {
+    Node::start(config, List::default()).await.unwrap_err().to_string()
+}
+
+async fn replicates_and_restarts<P: Described + Send + 'static>() {
+    let site = Site::with_founders(3);
+    let nodes = site.start::<P>(|config| config.snapshot_bytes(2000)).await;
+    let replies =
+        join_all((0..300).map(|number| nodes[number as usize % 3].propose(Command::Push(number)))).await;
+    let list = nodes[0].read(|list| list.0.clone()).await.unwrap();
+    assert_eq!(list.len(), 300, "{}: {replies:?}", P::NAME);
+    for (number, reply) in (0..).zip(replies) {
+        assert_eq!(list[reply.unwrap() - 1], number);
+    }
+    for node in nodes {
+        node.shutdown().await.unwrap();
+        assert_eq!(node.propose(Command::Push(0)).await, Err(Error::Stopped("it was shut down".to_owned())));
+    }
+    for node in &site.start::<P>(|config| config).await {
+        assert_eq!(node.read(|list| list.0.clone()).await.unwrap(), list, "{}", P::NAME);
+    }
+}
+
+#[tokio::test]
+async fn every_protocol_replicates_and_restarts() {
+    tokio::join!(
+        replicates_and_restarts::<Raft>(),
+        replicates_and_restarts::<MultiPaxos>(),
+        replicates_and_restarts::<Paxos>(),
+        replicates_and_restarts::<PrimaryBackup>(),
+    );
+}
+
+/// Dropping a node stops it without a handover, as a crash would.
+async fn proposals_outlive_the_leader<P: Described + Send + 'static>() {
+    let site = Site::with_founders(3);
+    let mut nodes = site.start::<P>(|config| config).await;
+    drop(nodes.remove(nodes[0].status().leader.unwrap() as usize - 1));
+    let replies =
+        join_all((0..100).map(|number| nodes[number as usize % 2].propose(Command::Push(number)))).await;
+    assert!(replies.iter().all(Result::is_ok), "{}: {replies:?}", P::NAME);
+    let mut list = nodes[0].read(|list| list.0.clone()).await.unwrap();
+    list.sort_unstable();
+    assert_eq!(list, Vec::from_iter(0..100));
+
+    let last = nodes.swap_remove(0);
+    nodes.clear();
+    until(async || last.read(|_| ()).await == Err(Error::Unavailable)).await;
+    assert_eq!(last.propose(Command::Push(0)).await, Err(Error::Unavailable));
+    assert_eq!(last.read_stale(|list| list.0.len()), 100);
+}
+
+#[tokio::test]
+async fn proposals_are_applied_once_through_a_failover() {
+    tokio::join!(
+        proposals_outlive_the_leader::<Raft>(),
+        proposals_outlive_the_leader::<MultiPaxos>(),
+        proposals_outlive_the_leader::<PrimaryBackup>(),
+    );
+}
+
+#[tokio::test]
+async fn a_new_member_gets_the_state_and_the_sessions() {
+    let site = Site::with_founders(3);
+    let nodes = site.start::<Raft>(|config| config.snapshot_bytes(1)).await;
+    let id = |sequence| RequestId { client: 7, sequence };
+    assert_eq!(nodes[0].propose_once(id(1), Command::Push(1)).await, Ok(1));
+    assert_eq!(nodes[1].propose_once(id(2), Command::Push(2)).await, Ok(2));
+    assert_eq!(nodes[2].propose_once(id(2), Command::Push(2)).await, Ok(2));
+    assert!(matches!(nodes[2].propose_once(id(1), Command::Push(1)).await, Err(Error::Refused(_))));
+
+    assert!(matches!(nodes[0].add_learner(4, &site.0[1]).await, Err(Error::Refused(_))));
+    assert!(matches!(nodes[0].add_learner(2, &site.0[3]).await, Err(Error::Refused(_))));
+    nodes[0].add_learner(4, &site.0[3]).await.unwrap();
+    let new =
+        Node::start(site.config(4).join_as(&site.0[3]).leader_priority(1), List::default()).await.unwrap();
+    until(async || nodes[1].promote(4).await.is_ok()).await;
+    until(async || new.status().leader == Some(4)).await;
+    until(async || new.remove(1).await.is_ok()).await;
+    assert!(nodes[0].stopped().await.unwrap_err().to_string().contains("removed"));
+    let members: Vec<_> =
+        new.status().members.into_iter().map(|member| (member.id, member.address)).collect();
+    assert_eq!(members, Vec::from_iter((2..).zip(site.0[1..].to_vec())));
+
+    new.shutdown().await.unwrap();
+    let new = Node::start(site.config(4).join_as(&site.0[3]), List::default()).await.unwrap();
+    assert_eq!(new.propose_once(id(2), Command::Push(2)).await, Ok(2));
+    assert_eq!(new.read(|list| list.0.clone()).await.unwrap(), [1, 2]);
+}
+
+#[tokio::test]
+async fn tls_keeps_out_a_node_of_another_ca() {
+    let site = Site::with_founders(3);
+    let tls = |name: &str| {
+        let mut ca = rcgen::CertificateParams::default();
+        ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        ca.distinguished_name.push(rcgen::DnType::CommonName, name);
+        let ca = rcgen::CertifiedIssuer::self_signed(ca, rcgen::KeyPair::generate().unwrap()).unwrap();
+        let key = rcgen::KeyPair::generate().unwrap();
+        let leaf =
+            rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap().signed_by(&key, &ca).unwrap();
+        [("pem", leaf.pem()), ("key", key.serialize_pem()), ("ca", ca.pem())].map(|(kind, text)| {
+            let path = site.1.path().join(format!("{name}.{kind}"));
+            std::fs::write(&path, text).unwrap();
+            path
+        })
+    };
+    let (ours, theirs) = (tls("ours"), tls("theirs"));
+    let start = async |id, [certificate, key, ca]: [_; 3], timeout| {
+        let config = site.config(id).tls(certificate, key, ca).request_timeout(Duration::from_secs(timeout));
+        Node::start(config, List::default()).await.unwrap()
+    };
+    let nodes = [start(1, ours.clone(), 30).await, start(2, ours, 30).await, start(3, theirs, 1).await];
+    assert_eq!(nodes[0].propose(Command::Push(1)).await, Ok(1));
+    assert!(nodes[2].read(|_| ()).await.is_err());
+    assert_eq!(nodes[2].read_stale(|list| list.0.len()), 0);
+}
+
+#[tokio::test]
+async fn a_node_without_its_data_does_not_start() {
+    let site = Site::with_founders(3);
+    let nodes = site.start::<Raft>(|config| config).await;
+    // Until node 1 has published itself, a twin without data gets as far as the port, which is taken.
+    until(async || {
+        let empty = tempfile::tempdir().unwrap();
+        refusal(site.config_in(1, empty.path())).await.contains("has run before")
+    })
+    .await;
+    assert!(refusal(site.config(1)).await.contains("in use"));
+    nodes[0].shutdown().await.unwrap();
+
+    let directory = site.1.path().join("1");
+    assert!(
+        refusal(Config::new(2, &directory, (1..).zip(site.0[..3].to_vec())))
+            .await
+            .contains("belongs to node 1")
+    );
+    assert!(refusal(site.config(1).cluster_name("other")).await.contains("another name"));
+    for file in
+        std::fs::read_dir(&directory).unwrap().flatten().filter(|file| file.file_name() != "node.json")
+    {
+        std::fs::remove_file(file.path()).unwrap();
+    }
+    assert!(refusal(site.config(1)).await.contains("has run before"));
+    std::fs::remove_dir_all(&directory).unwrap();
+    assert!(refusal(site.config(1)).await.contains("has run before"));
+}
+
+#[tokio::test]
+async fn a_bad_configuration_is_named() {
+    let site = Site::with_founders(1);
+    let with = |founders: &[(u64, &str)]| Config::new(1, site.1.path(), founders.to_vec());
+    let _taken = TcpListener::bind(&site.0[0]).unwrap();
+    for (config, cause) in [
+        (with(&[]), "1 to 31 founders"),
+        (with(&[(1, "localhost")]), "host:port"),
+        (with(&[(1, "a:1"), (1, "a:2")]), "another founder"),
+        (with(&[(0, "a:1")]), "must not be 0"),
+        (with(&[(2, "a:1")]), "join_as"),
+        (site.config(1).election_timeout(Duration::ZERO), "between 50 ms"),
+        (site.config(1).tls("no.pem", "no.key", "no.ca"), "no."),
+        (site.config(1), "cannot listen"),
+    ] {
+        let refusal = refusal(config).await;
+        assert!(refusal.contains(cause), "{refusal}");
+    }
+}
+
+#[tokio::test]
+async fn a_bad_command_is_refused_and_a_panic_stops_the_node() {
+    let site = Site::with_founders(1);
+    let node = site.start::<Raft>(|config| config).await.remove(0);
+    assert!(matches!(node.propose(Command::Json(1.into())).await, Err(Error::Refused(_))));
+    let error = node.propose(Command::Panic).await.unwrap_err();
+    assert!(error.to_string().contains("a planted bug"), "{error}");
+    assert_eq!(node.read(|_| ()).await, Err(error));
+}

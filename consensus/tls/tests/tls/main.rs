@@ -1,0 +1,3 @@
+//! TLS between a client and a server on loopback.
+
+mod handshakes;

@@ -1,0 +1,124 @@
+//! All levels on histories with known verdicts: small examples, POPL'17, and a thousand random ones.
+
+use synod_check::budget::Budget;
+use synod_check::formats::{Options, read_all};
+use synod_check::ladder;
+use synod_check::verdict::{Level, Report, Verdict};
+
+use crate::common::{self, testdata};
+
+fn reports(text: &str, name: &str) -> Vec<Report> {
+    let histories = read_all(text.as_bytes(), name, &Options::default()).expect("a history");
+    histories.iter().map(|history| ladder::check(history, &Budget::default())).collect()
+}
+
+fn holds(report: &Report, level: Level) -> Option<bool> {
+    report.finding(level).and_then(|finding| finding.verdict.decided())
+}
+
+/// The levels that the files have verdicts on.
+const NAMES: [&str; 6] = ["linearizable", "sequential", "causal_CM", "causal_CC", "causal_CCv", "pram"];
+
+fn agree(report: &Report, verdicts: &serde_json::Value) {
+    for name in NAMES {
+        let level = Level::by_name(name).expect("a level");
+        if let Some(expected) = verdicts[name].as_bool() {
+            assert_eq!(holds(report, level), Some(expected), "{}: {name}", report.name);
+        }
+    }
+}
+
+fn example(name: &str) -> Report {
+    let text = std::fs::read_to_string(testdata().join("causal/examples").join(name)).expect("an example");
+    let report = reports(&text, name).remove(0);
+    let file: serde_json::Value = serde_json::from_str(&text).expect("JSON");
+    agree(&report, &file["verdicts"]);
+    report
+}
+
+#[test]
+fn a_stale_read_is_sequential_but_not_linearizable() {
+    let report = example("sequential.json");
+    assert_eq!(report.strongest(), Some(Level::Sequential));
+}
+
+#[test]
+fn a_linearizable_history_has_every_level() {
+    let report = example("linearizable.json");
+    assert!(Level::ALL.into_iter().all(|level| holds(&report, level) == Some(true)));
+}
+
+#[test]
+fn reads_that_miss_each_others_write_are_not_sequential() {
+    let report = example("not-sequential.json");
+    assert_eq!(holds(&report, Level::Sequential), Some(false));
+}
+
+#[test]
+fn writes_seen_in_two_orders_are_cm_and_cc_but_not_ccv() {
+    let report = example("not-convergent.json");
+    assert_eq!(report.maximal().first(), Some(&Level::CausalMemory));
+    assert_eq!(holds(&report, Level::CausalConvergence), Some(false));
+}
+
+/// The five histories of POPL'17 get the paper's verdicts; they have no real time, so linearizable is false or unknown.
+#[test]
+fn popl17_histories_get_the_papers_verdicts() {
+    for (name, text, verdicts) in common::popl17_cases() {
+        let report = reports(&text, &name).remove(0);
+        agree(&report, &verdicts);
+        assert_ne!(holds(&report, Level::Linearizable), Some(true));
+    }
+}
+
+/// The thousand small histories get their brute-force verdicts at every level, and no two verdicts contradict each other.
+#[test]
+fn small_histories_get_their_verdicts_at_every_level() {
+    let testdata = testdata();
+    let text =
+        std::fs::read_to_string(testdata.join("causal/small_histories.jsonl")).expect("small histories");
+    let reports = reports(&text, "small");
+    assert_eq!(reports.len(), 1000);
+    for (line, report) in text.lines().zip(&reports) {
+        let line: serde_json::Value = serde_json::from_str(line).expect("JSON");
+        agree(report, &line["verdicts"]);
+        for (strong, weak) in Level::ALL.into_iter().flat_map(|a| Level::ALL.map(|b| (a, b))) {
+            let contradicts = strong.implies(weak)
+                && holds(report, strong) == Some(true)
+                && holds(report, weak) != Some(true);
+            assert!(!contradicts, "{}: {strong:?} but not {weak:?}", report.name);
+        }
+    }
+}
+
+/// etcd's store read from a lagging member: not linearizable, but sequential, by the revisions in the replies.
+#[test]
+fn a_stale_etcd_read_is_sequential() {
+    let text = r#"
+{"process":0,"start":0,"end":1,"request":{"put":{"key":"a","value":"1"}},"reply":{"revision":2}}
+{"process":0,"start":2,"end":3,"request":{"put":{"key":"a","value":"2"}},"reply":{"revision":3}}
+{"process":1,"start":4,"end":5,"request":{"range":{"key":"a"}},"reply":{"revision":2,"pairs":[{"key":"a","value":"1","mod":2}],"count":1}}
+"#;
+    let report = reports(text, "stale").remove(0);
+    assert_eq!(holds(&report, Level::Linearizable), Some(false));
+    assert_eq!(report.strongest(), Some(Level::Sequential));
+}
+
+/// The same store going back in time for one process: monotonic reads fail, and the operations named are the file's.
+#[test]
+fn an_etcd_read_that_goes_back_breaks_monotonic_reads() {
+    let text = r#"
+{"process":0,"start":0,"end":1,"request":{"put":{"key":"a","value":"1"}},"reply":{"revision":2}}
+{"process":0,"start":2,"end":3,"request":{"put":{"key":"a","value":"2"}},"reply":{"revision":3}}
+{"process":1,"start":4,"end":5,"request":{"range":{"key":"a","serializable":true}},"reply":{"revision":3,"pairs":[{"key":"a","value":"2","mod":3}],"count":1}}
+{"process":1,"start":6,"end":7,"request":{"range":{"key":"a","serializable":true}},"reply":{"revision":2,"pairs":[{"key":"a","value":"1","mod":2}],"count":1}}
+"#;
+    let report = reports(text, "back").remove(0);
+    assert_eq!(holds(&report, Level::Linearizable), Some(false));
+    assert_eq!(holds(&report, Level::Sequential), Some(false));
+    assert_eq!(holds(&report, Level::MonotonicReads), Some(false));
+    assert_eq!(holds(&report, Level::ReadYourWrites), Some(true));
+    let finding = report.finding(Level::MonotonicReads).unwrap();
+    let Verdict::Violated(evidence) = &finding.verdict else { panic!("{finding:?}") };
+    assert!(evidence.operations.contains(&2) && evidence.operations.contains(&3), "{evidence:?}");
+}

@@ -1,0 +1,82 @@
+//! Histories whose linearizability is known: by construction, by brute force, or from a published verdict.
+
+use std::path::Path;
+
+use synod_check::budget::Budget;
+use synod_check::formats::{Options, read_all};
+use synod_check::history::History;
+use synod_check::verdict::Level;
+use synod_check::{brute, linearizable};
+
+use crate::common::{jepsen, oracles, testdata};
+
+fn load(path: &Path) -> Vec<History> {
+    let file = std::fs::File::open(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    read_all(std::io::BufReader::new(file), &name, &Options::default())
+        .unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+fn is_linearizable(history: &History) -> Option<bool> {
+    linearizable::check(history, &Budget::default()).0.decided()
+}
+
+#[test]
+fn logs_of_an_atomic_register_are_linearizable() {
+    for seed in 0..200 {
+        assert_eq!(is_linearizable(&jepsen::generated(seed, 100, 0)), Some(true), "seed {seed}");
+    }
+}
+
+#[test]
+fn short_logs_with_stale_reads_agree_with_brute_force() {
+    let mut violated = 0;
+    for seed in 0..2000 {
+        let history = jepsen::generated(seed, 14, 60);
+        let expected = brute::holds(&history, Level::Linearizable).expect("small enough");
+        assert_eq!(is_linearizable(&history), Some(expected), "seed {seed}");
+        violated += usize::from(!expected);
+    }
+    assert!((100..1900).contains(&violated), "{violated} of 2000 are violated");
+}
+
+/// Every case of the manifest with a linearizability verdict gets it: Porcupine's logs and Knossos' registers.
+#[test]
+#[ignore = "public test files: .ci/oracles"]
+fn published_linearizability_verdicts() {
+    let directory = oracles();
+    let manifest = std::fs::read_to_string(directory.join("MANIFEST.tsv")).expect("MANIFEST.tsv");
+    let mut wrong = Vec::new();
+    let mut judged = 0;
+    for line in manifest.lines() {
+        let fields: Vec<&str> = line.split('\t').collect();
+        if fields.get(1) != Some(&"linearizability") {
+            continue;
+        }
+        judged += 1;
+        let expected = Some(fields[2] == "linearizable");
+        for history in load(&directory.join(fields[0])) {
+            let found = is_linearizable(&history);
+            if found != expected {
+                wrong.push(format!("{}: expected {expected:?}, found {found:?}", fields[0]));
+            }
+        }
+    }
+    assert!(judged > 50, "only {judged} cases in the manifest");
+    assert!(wrong.is_empty(), "{} of {judged} wrong:\n{}", wrong.len(), wrong.join("\n"));
+}
+
+/// The thousand small histories: the linearizable class agrees with brute force, one by one.
+#[test]
+fn small_histories_linearizable_class() {
+    let testdata = testdata();
+    let path = testdata.join("causal/small_histories.jsonl");
+    let text = std::fs::read_to_string(&path).expect("small histories");
+    let histories = load(&path);
+    assert_eq!(histories.len(), 1000);
+    for (line, history) in text.lines().zip(&histories) {
+        let said: serde_json::Value = serde_json::from_str(line).expect("a line of JSON");
+        let expected = said["verdicts"]["linearizable"].as_bool();
+        assert_eq!(is_linearizable(history), expected, "{}: {line}", history.name);
+    }
+}

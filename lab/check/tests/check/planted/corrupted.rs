@@ -1,0 +1,103 @@
+//! Explanations are also true of anomalies that nobody designed: random replies are replaced by other ones.
+
+use synod_check::generate::{self, Random};
+use synod_check::history::{AccessKind, History, Key, Outcome, Reply, Value};
+
+use super::verifier::{Rejected, UNNAMED, verify};
+use super::{assert_none, explanations, histories, plant, shown};
+
+/// Gives a few operations the reply of another one on the same key.
+fn corrupt(history: &mut History, random: &mut Random) {
+    let mut replies: Vec<(Key, Reply)> = Vec::new();
+    let mut reads: Vec<(Key, AccessKind)> = Vec::new();
+    for operation in &history.operations {
+        match operation.reply() {
+            Some(reply @ (Reply::Value(_) | Reply::Values(_))) => {
+                replies.push((operation.key, reply.clone()))
+            }
+            Some(Reply::Txn(accesses)) => {
+                reads.extend(
+                    accesses
+                        .iter()
+                        .filter(|access| is_read(&access.kind))
+                        .map(|read| (read.key, read.kind.clone())),
+                );
+            }
+            _ => {}
+        }
+    }
+    for operation in &mut history.operations {
+        match &mut operation.outcome {
+            Outcome::Ok(reply @ (Reply::Value(_) | Reply::Values(_))) if random.percent(12) => {
+                *reply = any_of(&replies, operation.key, random);
+            }
+            Outcome::Ok(Reply::Txn(accesses))
+                if accesses.iter().all(|access| own(&access.kind).is_none()) || random.percent(30) =>
+            {
+                for access in accesses.iter_mut().filter(|access| is_read(&access.kind)) {
+                    if random.percent(15) {
+                        access.kind = any_of(&reads, access.key, random);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+fn own(kind: &AccessKind) -> Option<Value> {
+    match kind {
+        AccessKind::Write(value) | AccessKind::Append(value) => Some(*value),
+        _ => None,
+    }
+}
+
+fn is_read(kind: &AccessKind) -> bool {
+    own(kind).is_none()
+}
+
+fn any_of<T: Clone>(all: &[(Key, T)], key: Key, random: &mut Random) -> T {
+    let of_key: Vec<&T> = all.iter().filter(|(other, _)| *other == key).map(|(_, one)| one).collect();
+    of_key[random.below(of_key.len())].clone()
+}
+
+fn assert_verified(generate: impl Fn(u64) -> History) {
+    let (mut problems, mut verified, mut unnamed, mut too_large) = (Vec::new(), 0, 0, 0);
+    for seed in 0..histories() {
+        let history = generate(seed);
+        for explanation in explanations(&history) {
+            match verify(&history, &explanation) {
+                Ok(found) => {
+                    (verified, unnamed) = (verified + 1, unnamed + u64::from(found.anomaly == UNNAMED))
+                }
+                Err(Rejected::Unsupported) => too_large += 1,
+                Err(why) => {
+                    problems.push(format!("seed {seed}: {why:?}\n  {}", shown(&history, &explanation)));
+                    break;
+                }
+            }
+        }
+    }
+    assert_none(&problems);
+    println!(
+        "{verified} explanations verified, {unnamed} of them without a pattern; {too_large} too large to verify"
+    );
+    assert!(
+        verified > histories() / 2 && too_large * 100 <= verified,
+        "{verified} verified, {too_large} too large"
+    );
+}
+
+#[test]
+fn explanations_of_corrupted_replies_are_verified() {
+    assert_verified(|seed| {
+        let mut history = plant::correct(seed);
+        corrupt(&mut history, &mut Random::new(!seed));
+        history
+    });
+}
+
+#[test]
+fn explanations_of_random_registers_are_verified() {
+    assert_verified(|seed| generate::tiny(&mut Random::new(seed)));
+}

@@ -1,0 +1,98 @@
+//! Explanations are true: for histories with one planted anomaly, the sentence names that anomaly and blames its
+//! culprit, and an independent verifier accepts the explanation of every violated level.
+//!
+//! `just explanations` runs 10,000 histories; `SYNOD_PLANTED` sets their number.
+
+mod corrupted;
+mod large;
+mod own_models;
+mod plant;
+mod rejections;
+mod sentences;
+pub(crate) mod verifier;
+
+use std::collections::BTreeMap;
+
+use plant::Setting;
+use synod_check::budget::Budget;
+use synod_check::explain::words;
+use synod_check::history::{History, is_transactional};
+use synod_check::ladder;
+use synod_check::verdict::Level;
+use verifier::{Explanation, verify};
+
+/// How many histories a test generates; 320 have every anomaly in every setting.
+fn histories() -> u64 {
+    let default = if cfg!(debug_assertions) { 320 } else { 2_000 };
+    std::env::var("SYNOD_PLANTED").map_or(default, |count| count.parse().expect("SYNOD_PLANTED is a number"))
+}
+
+/// The explanation of each violated level, strong to weak.
+fn explanations(history: &History) -> Vec<Explanation> {
+    let report = ladder::check(history, &Budget::default());
+    report.findings.iter().filter_map(|finding| Explanation::of(history, finding)).collect()
+}
+
+/// An explanation with its operations, for the message of a failed test.
+fn shown(history: &History, explanation: &Explanation) -> String {
+    let line = |&i: &u32| {
+        let operation = &history.operations[i as usize];
+        let (who, did) = (words::who(history, operation), words::did(history, operation));
+        format!("\n    {i}: {who} {did} [{}, {}]", operation.invoked, operation.completed)
+    };
+    let cited: String = explanation.evidence.operations.iter().map(line).collect();
+    format!("{}: {}{cited}", explanation.level.name(), explanation.sentence)
+}
+
+/// Fails with the first few problems.
+fn assert_none(problems: &[String]) {
+    let first = &problems[..problems.len().min(25)];
+    assert!(problems.is_empty(), "{} problems, among them:\n{}", problems.len(), first.join("\n"));
+}
+
+#[test]
+fn every_planted_anomaly_is_named_and_every_explanation_is_verified() {
+    let (mut problems, mut verified) = (Vec::new(), 0);
+    let mut planted: BTreeMap<(&str, &str), Vec<Setting>> = BTreeMap::new();
+    for seed in 0..histories() {
+        let plant::Planted { history, anomaly, culprit } = plant::history(seed);
+        planted.entry((history.model.name(), anomaly)).or_default().push(Setting::of(seed));
+        let explanations = explanations(&history);
+        assert_eq!(
+            explanations.first().map(|first| first.level),
+            Some(Level::Linearizable),
+            "seed {seed}: {anomaly}"
+        );
+        for explanation in &explanations {
+            // The weaker levels of registers have patterns of their own.
+            let is_named = explanation.level == Level::Linearizable || is_transactional(history.model);
+            match verify(&history, explanation) {
+                Ok(found) if !is_named || (found.anomaly == anomaly && found.accused.contains(&culprit)) => {
+                    verified += 1
+                }
+                found => {
+                    let shown = shown(&history, explanation);
+                    problems.push(format!("seed {seed}: {anomaly} by {culprit}, but {found:?}\n  {shown}"));
+                    break;
+                }
+            }
+        }
+    }
+    assert_none(&problems);
+    for ((model, anomaly), settings) in &mut planted {
+        println!("{model:<13} {anomaly:<40} {:>5}", settings.len());
+        settings.sort_unstable();
+        settings.dedup();
+        assert_eq!(settings.len(), 4, "{model}, {anomaly}: with and without preloaded rows and timeouts");
+    }
+    println!("{} histories, {} kinds, {verified} explanations verified", histories(), planted.len());
+}
+
+/// The planted anomaly is the only one: without it the same workloads are linearizable.
+#[test]
+fn the_generated_stores_are_correct() {
+    for seed in 0..histories() / 4 {
+        let report = ladder::check(&plant::correct(seed), &Budget::default());
+        assert_eq!(report.decided(Level::Linearizable), Some(true), "seed {seed}");
+    }
+}

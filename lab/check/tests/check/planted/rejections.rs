@@ -1,0 +1,104 @@
+//! The verifier rejects false explanations: of each kind by an example, and systematic changes to true ones.
+
+use synod_check::explain::words;
+use synod_check::history::{History, is_transactional};
+use synod_check::transactions::Anomaly;
+use synod_check::verdict::{Edge, Level, Why};
+
+use super::sentences::{STALE, WRITE_SKEW, explained, history};
+use super::verifier::{Explanation, Rejected, verify};
+use super::{assert_none, explanations, histories, plant, shown};
+
+/// The verdict on a true explanation with another sentence and other operations.
+fn changed(operations: &[&str], level: Level, cited: &[u32], sentence: &str) -> Option<Rejected> {
+    let history = history(operations);
+    let mut explanation = explained(&history, level);
+    (explanation.evidence.operations, explanation.sentence) = (cited.to_vec(), sentence.to_string());
+    verify(&history, &explanation).err()
+}
+
+#[test]
+fn blaming_the_fresh_read_is_rejected() {
+    for sentence in [
+        "process 2 read 8 after 7 had replaced it",
+        "process 2 read 8, which no order of the operations allows",
+        "process 2 read 8 before it was written by process 0",
+        "process 1 read 7, which was never written",
+        "something is wrong",
+    ] {
+        let rejected = changed(&STALE, Level::Linearizable, &[0, 1, 2, 3], sentence);
+        assert_eq!(rejected, Some(Rejected::FalseSentence), "{sentence}");
+    }
+}
+
+#[test]
+fn operations_that_fail_only_because_others_were_left_out_are_rejected() {
+    let sentence = "process 1 read 7, which no order of the operations allows";
+    assert_eq!(changed(&STALE, Level::Linearizable, &[2], sentence), Some(Rejected::NoViolation));
+    let sentence = explained(&history(&WRITE_SKEW), Level::Serializable).sentence;
+    assert_eq!(changed(&WRITE_SKEW, Level::Serializable, &[1, 2], &sentence), Some(Rejected::NoViolation));
+}
+
+#[test]
+fn a_write_that_is_said_to_precede_the_load_is_rejected() {
+    let sentence = "process 0's write of p=10 came before process 1's write of p=11, \
+        but process 1's write of p=11 came before process 0's write of p=10: incompatible order";
+    assert_eq!(
+        changed(&WRITE_SKEW, Level::Serializable, &[0, 1, 2], sentence),
+        Some(Rejected::FalseSentence)
+    );
+}
+
+#[test]
+fn a_level_that_holds_and_a_false_step_are_rejected() {
+    let history = history(&WRITE_SKEW);
+    let mut explanation = explained(&history, Level::Serializable);
+    let weaker = Explanation { level: Level::SnapshotIsolation, ..explanation.clone() };
+    assert_eq!(verify(&history, &weaker), Err(Rejected::NoViolation));
+    explanation.evidence.cycle.push(Edge { before: 1, after: 2, why: Why::RealTime });
+    assert_eq!(verify(&history, &explanation), Err(Rejected::FalseStep));
+}
+
+/// A true explanation with another process, another value, no culprit, each other name, or no order in time.
+fn falsified(history: &History, true_one: &Explanation, culprit: u32) -> Vec<(History, Explanation)> {
+    let sentence = &true_one.sentence;
+    let mut sentences = vec![sentence.replacen("process ", "process 99", 1)];
+    let who = words::who(history, &history.operations[culprit as usize]);
+    let digit = sentence.char_indices().skip(who.len() + 1).find(|(_, letter)| letter.is_ascii_digit());
+    sentences.extend(digit.map(|(at, _)| format!("{}99{}", &sentence[..at], &sentence[at..])));
+    if let Some((story, name)) = sentence.rsplit_once(": ").filter(|_| is_transactional(history.model)) {
+        let others = Anomaly::ALL.into_iter().filter(|other| other.name() != name);
+        sentences.extend(others.map(|other| format!("{story}: {}", other.name())));
+    }
+    let mut all: Vec<(History, Explanation)> = sentences
+        .into_iter()
+        .map(|sentence| (history.clone(), Explanation { sentence, ..true_one.clone() }))
+        .collect();
+    let mut without = true_one.clone();
+    without.evidence.operations.retain(|&i| i != culprit);
+    all.push((history.clone(), without));
+    if [" before ", " after "].iter().any(|word| sentence.contains(word)) && !sentence.contains("came before")
+    {
+        let (mut concurrent, mut without_steps) = (history.clone(), true_one.clone());
+        concurrent.operations.iter_mut().for_each(|operation| operation.invoked = 0);
+        without_steps.evidence.cycle.clear();
+        all.push((concurrent, without_steps));
+    }
+    all
+}
+
+#[test]
+fn every_falsified_explanation_is_rejected() {
+    let (mut accepted, mut rejected) = (Vec::new(), 0);
+    for seed in 0..histories().min(1_000) {
+        let plant::Planted { history, culprit, .. } = plant::history(seed);
+        for (history, explanation) in falsified(&history, &explanations(&history)[0], culprit) {
+            match verify(&history, &explanation) {
+                Ok(_) => accepted.push(format!("seed {seed}: {}", shown(&history, &explanation))),
+                Err(_) => rejected += 1,
+            }
+        }
+    }
+    assert_none(&accepted);
+    println!("{rejected} false explanations rejected");
+}

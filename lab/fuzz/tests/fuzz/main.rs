@@ -1,0 +1,3 @@
+//! The fuzz targets, without libFuzzer.
+
+mod corpus;

@@ -1,0 +1,19 @@
+//! The store in the simulator, under every protocol.
+
+mod causal;
+mod partitions;
+mod pbft;
+mod raft;
+mod repair;
+mod sweeps;
+
+use std::time::Duration;
+
+use synod_sim::faults::FaultSet;
+use synod_sim::swarm::RunOptions;
+
+/// The options of a run with these faults for so many simulated seconds.
+fn run_options(faults: &str, seconds: u64) -> RunOptions {
+    let faults = FaultSet::parse(faults).expect("the faults exist");
+    RunOptions { faults, safety: Duration::from_secs(seconds), ..RunOptions::default() }
+}

@@ -1,0 +1,127 @@
+//! Clusters repair damaged files, as long as a copy exists, and refuse to run otherwise.
+
+use std::time::Duration;
+
+use synod_core::{Index, NodeId};
+use synod_sim::family::Finality;
+use synod_sim::faults::{FaultKind, FaultSet};
+use synod_sim::swarm::RunOptions;
+use synod_sim::trace::Recorder;
+use synod_simulate::protocols::{Simulator, World};
+
+const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+/// Three idle members whose last four entries are writes, each in a batch of its own; and their election timeout.
+fn with_four_entries(sim: &dyn Simulator) -> (World, Duration) {
+    let options = RunOptions { nodes: Some(3), faults: FaultSet::NONE, ..RunOptions::default() };
+    let mut plans = (1..).map(|seed| sim.draw(seed, &options).expect("three replicas are possible"));
+    let mut plan = plans.find(|plan| sim.finality(plan) == Finality::Certain).expect("there is no end");
+    (plan.watchers, plan.passers, plan.preferred) = (0, false, Vec::new());
+    let election = plan.election;
+    let mut world = sim.world(1, plan, Recorder::default());
+    world.hush();
+    world.run_for(election * 3);
+    for _ in 0..4 {
+        world.submit(world.leader().expect("nothing has failed"));
+        world.run_for(election / 5);
+    }
+    assert_eq!(world.decided(), 4);
+    (world, election)
+}
+
+/// Damages entry `e` of member `m` for each bit `4 * m + e` of `case`; returns whether the cluster was repaired.
+fn damage(sim: &dyn Simulator, case: usize) -> bool {
+    let (mut world, election) = with_four_entries(sim);
+    let (before, mut indexes) = (world.contents(NodeId(1)), [Index::ZERO; 4]);
+    for (member, id) in MEMBERS.into_iter().enumerate() {
+        world.stop_for_damage(id, election / 10);
+        let batches = world.stored_batches(id);
+        for (entry, batch) in (0..4).rev().zip(batches.iter().rev().filter(|batch| !batch.entries.is_empty()))
+        {
+            assert_eq!(batch.entries.len(), 1);
+            indexes[entry] = batch.entries[0].0;
+            if case >> (4 * member + entry) & 1 == 1 {
+                world.disk(id).flip(&batch.file, batch.range.start * 8 + case % (batch.range.len() * 8));
+            }
+        }
+    }
+    world.run_for(election * 4);
+    assert_eq!(world.violation(), None, "case {case:012b}");
+    let lost: Vec<u64> =
+        (0..4).filter(|entry| case >> entry & 0x111 == 0x111).map(|entry| indexes[entry].0).collect();
+    for id in MEMBERS {
+        match world.repair_status(id) {
+            None => assert_eq!((world.contents(id), &lost[..]), (before, &[][..]), "case {case:012b}"),
+            Some(status) => assert_eq!(named(status), Some(lost.clone()), "case {case:012b}: {status}"),
+        }
+    }
+    match lost.is_empty() {
+        true => assert_eq!(world.judge().violation, None, "case {case:012b}"),
+        false => assert_eq!(world.leader(), None, "case {case:012b}"),
+    }
+    lost.is_empty()
+}
+
+/// The entries that a member reports as lost.
+fn named(status: &str) -> Option<Vec<u64>> {
+    let (list, _) = status.strip_prefix("no member has an intact copy of ")?.split_once(';')?;
+    let span = |text: &str| {
+        let numbers: Vec<u64> = text.split(' ').filter_map(|word| word.parse().ok()).collect();
+        numbers[0]..=numbers[numbers.len() - 1]
+    };
+    Some(list.split(", ").flat_map(span).collect())
+}
+
+/// Runs the first seeds that draw the fault `decay`, with whatever other faults they draw.
+fn sweep(sim: &dyn Simulator) {
+    let count =
+        std::env::var("SYNOD_SEEDS").map_or(40, |count| count.parse().expect("SYNOD_SEEDS is a number"));
+    let options =
+        RunOptions { faults: FaultSet::all(), safety: Duration::from_secs(15), ..RunOptions::default() };
+    let decays = |seed: &u64| sim.draw(*seed, &options).is_ok_and(|plan| plan.faults.has(FaultKind::Decay));
+    let (mut repaired, mut failures) = (0, 0);
+    for seed in (0..).filter(decays).take(count) {
+        let outcome = sim.run(seed, &options, Recorder::default()).expect("it was drawn");
+        repaired += outcome.counts.repaired as usize;
+        if let Some(violation) = outcome.violation {
+            println!("{}, seed {seed}: {violation:?}", sim.name());
+            failures += 1;
+        }
+    }
+    println!("{}: {count} seeds, {repaired} repairs, {failures} failures", sim.name());
+    assert!(failures == 0 && repaired > count / 2);
+}
+
+macro_rules! tests {
+    ($($name:ident: $simulator:ident,)*) => { $(
+        mod $name {
+            use synod_simulate::protocols::$simulator;
+
+            /// The experiment of Alagappan et al. (FAST 2018): four entries on three members, damaged in all 4,096 ways.
+            #[test]
+            #[ignore = "long run: just prove"]
+            fn every_way_to_damage_four_entries() {
+                assert_eq!((0..4096).filter(|case| super::damage($simulator, *case)).count(), 2401);
+            }
+
+            /// A sample of those ways.
+            #[test]
+            fn some_ways_to_damage_four_entries() {
+                let repaired = (0..4096).step_by(13).filter(|case| super::damage($simulator, *case)).count();
+                assert!((150..250).contains(&repaired), "{repaired} of 316");
+            }
+
+            /// Damage on any number of replicas, among all other faults, loses nothing and is repaired.
+            #[test]
+            fn decay_is_repaired() {
+                super::sweep($simulator);
+            }
+        }
+    )* };
+}
+
+tests! {
+    raft: RAFT,
+    multipaxos: MULTIPAXOS,
+    backup: BACKUP,
+}

@@ -1,0 +1,3 @@
+//! The gRPC client against a server on loopback.
+
+mod calls;
