@@ -1,5 +1,8 @@
 //! The house rules that a program can check: dependencies between crates, file sizes, and what must never be committed.
 
+#[path = "tidy/cycles.rs"]
+mod cycles;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,7 +10,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// The top-level directories with crates, lowest first. A crate depends only on its own group and on lower ones.
-const GROUPS: [&str; 4] = ["consensus", "store", "lab", "cli"];
+const GROUPS: [&str; 6] = ["consensus", "examples", "store", "lab", "cli", "xtask"];
 
 /// Crates that get time and I/O by argument, so that the simulator can run them. They depend only on one another.
 const DETERMINISTIC: [&str; 5] = ["synod-core", "synod-protocols", "synod-replica", "synod-node", "synod-kv"];
