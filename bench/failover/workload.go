@@ -1,12 +1,15 @@
 package main
 
 import (
+	"bufio"
 	"context"
-	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -15,143 +18,154 @@ import (
 const (
 	writersPerClient = 3
 	requestInterval  = 10 * time.Millisecond
-	warmUp           = 2 * time.Second
+	requestDeadline  = 10 * time.Second
+	// A request that has not succeeded after this long is given up.
+	retryLimit = time.Minute
 )
 
-// A workload is three writers and one reader on each client, and a watch of all writes on the first client.
-type workload struct {
-	*callers
-	clients []*clientv3.Client
-	prefix  string
-	// By key; each belongs to one writer until the callers have finished.
-	attempts map[string]*attempts
+type fields map[string]any
 
-	watchMutex sync.Mutex
-	events     map[string][]event
-	watched    int64 // The revision of the last event.
-	watchError error
+// report prints one line. `Line` in lab/failover/src/workload.rs describes the kinds and their fields.
+func report(kind string, content any) {
+	line, _ := json.Marshal(fields{kind: content}) // Numbers and strings cannot fail.
+	fmt.Printf("%s\n", line)
 }
 
-// outcome is the result of a workload.
-type outcome struct {
-	waits
-	// Writes that were lost or applied twice, and events that the watch missed.
-	Violations []string `json:"violations,omitempty"`
-}
-
-// startWorkload connects one client to each group of members. The caller must close the workload.
-func startWorkload(ctx context.Context, c *cluster, groups ...[]*member) (*workload, error) {
-	w := &workload{prefix: "failover/" + rand.Text()[:8] + "/", attempts: map[string]*attempts{}, events: map[string][]event{}}
-	var requests []func(context.Context) error
-	for i, group := range groups {
-		client, err := c.connect(group...)
-		if err != nil {
-			w.close()
-			return nil, err
-		}
-		w.clients = append(w.clients, client)
-		requests = append(requests, func(ctx context.Context) error {
-			_, err := client.Get(ctx, w.prefix)
-			return err
-		})
-		for writer := range writersPerClient {
-			requests = append(requests, w.writer(client, fmt.Sprintf("%s%d-%d", w.prefix, i, writer)))
-		}
-	}
-	watch := w.clients[0].Watch(ctx, w.prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+// runWorkload runs three writers and one reader on each client, and a watch of all writes on the first client. A line
+// on standard input starts compactions; the end of the input ends the workload.
+func runWorkload(clients []*clientv3.Client, prefix string) error {
+	watch := clients[0].Watch(context.Background(), prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 	if created := <-watch; !created.Created {
-		w.close()
-		return nil, errors.Join(errors.New("cannot create the watch"), created.Err())
+		return errors.Join(errors.New("cannot create the watch"), created.Err())
 	}
-	go w.follow(watch)
-	w.callers = startCallers(ctx, requestInterval, requests)
-	return w, nil
-}
+	var watched atomic.Int64
+	go follow(watch, &watched)
 
-// oneEach puts each member into a group of its own.
-func oneEach(members []*member) (groups [][]*member) {
-	for _, m := range members {
-		groups = append(groups, []*member{m})
-	}
-	return groups
-}
-
-// writer returns a request that puts the number of its attempt, so that no two attempts write the same value.
-func (w *workload) writer(client *clientv3.Client, key string) func(context.Context) error {
-	log := &attempts{}
-	w.attempts[key] = log
-	return func(ctx context.Context) error {
-		var revision int64
-		response, err := client.Put(ctx, key, strconv.Itoa(len(*log)))
-		if err == nil {
-			revision = response.Header.Revision
+	var callers []*caller
+	for i, client := range clients {
+		callers = append(callers, &caller{client: client, key: prefix})
+		for writer := range writersPerClient {
+			callers = append(callers, &caller{client: client, key: fmt.Sprintf("%s%d-%d", prefix, i, writer), writes: true})
 		}
-		*log = append(*log, revision)
-		return err
 	}
-}
-
-func (w *workload) follow(watch clientv3.WatchChan) {
-	for response := range watch {
-		w.watchMutex.Lock()
-		w.watchError = response.Err()
-		for _, e := range response.Events {
-			attempt, err := strconv.Atoi(string(e.Kv.Value))
-			if err != nil {
-				attempt = -1
+	report("started", fields{"callers": len(callers)})
+	active, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	for number, c := range callers {
+		running.Go(func() {
+			for ticks := time.Tick(requestInterval); active.Err() == nil; <-ticks {
+				c.request(number)
 			}
-			key := string(e.Kv.Key)
-			w.events[key] = append(w.events[key], event{attempt, e.Kv.Version, e.Kv.ModRevision})
-			w.watched = e.Kv.ModRevision
+		})
+	}
+	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+		go compactBehind(active, clients[0], &watched)
+	}
+	stop()
+	running.Wait()
+	return reportStored(clients[0], prefix, &watched)
+}
+
+// A caller sends one request at a time.
+type caller struct {
+	client *clientv3.Client
+	key    string
+	writes bool
+	// The acknowledged revision of each put, or 0 after an error.
+	revisions []int64
+}
+
+// request retries at once after an error, and reports the wait from the first attempt to the success.
+func (c *caller) request(number int) {
+	start, earlierPuts := time.Now(), len(c.revisions)
+	result := fields{"caller": number, "began_us": start.UnixMicro()}
+	for time.Since(start) < retryLimit {
+		began := time.Now()
+		err := c.attempt()
+		if err == nil {
+			result["served_us"] = began.UnixMicro()
+			break
 		}
-		w.watchMutex.Unlock()
+		if result["error"] == nil {
+			result["error"] = err.Error()
+		}
+		time.Sleep(time.Millisecond)
+	}
+	result["wait_us"] = time.Since(start).Microseconds()
+	report("request", result)
+	if c.writes {
+		report("puts", fields{"key": c.key, "revisions": c.revisions[earlierPuts:]})
 	}
 }
 
-func (w *workload) watchedRevision() int64 {
-	w.watchMutex.Lock()
-	defer w.watchMutex.Unlock()
-	return w.watched
-}
-
-// verify finishes the callers, and compares their writes with the store and the watch.
-func (w *workload) verify(ctx context.Context) (outcome, error) {
-	result := outcome{waits: w.finish()}
-	var stored *clientv3.GetResponse
-	err := retry(ctx, startLimit, "the final read", func(ctx context.Context) (err error) {
-		stored, err = w.clients[0].Get(ctx, w.prefix, clientv3.WithPrefix())
+// attempt reads, or puts the number of the put, so that no two attempts write the same value.
+func (c *caller) attempt() error {
+	ctx, cancel := context.WithTimeout(context.Background(), requestDeadline)
+	defer cancel()
+	if !c.writes {
+		_, err := c.client.Get(ctx, c.key)
 		return err
-	})
+	}
+	var revision int64
+	response, err := c.client.Put(ctx, c.key, strconv.Itoa(len(c.revisions)))
+	if err == nil {
+		revision = response.Header.Revision
+	}
+	c.revisions = append(c.revisions, revision)
+	return err
+}
+
+// follow reports the events, and keeps the revision of the last one in watched.
+func follow(watch clientv3.WatchChan, watched *atomic.Int64) {
+	for response := range watch {
+		if err := response.Err(); err != nil {
+			report("watch_error", err.Error())
+		}
+		for _, e := range response.Events {
+			report("event", fields{"key": string(e.Kv.Key), "value": string(e.Kv.Value), "version": e.Kv.Version, "revision": e.Kv.ModRevision})
+			watched.Store(e.Kv.ModRevision)
+		}
+	}
+}
+
+// compactBehind keeps the store below its quota, without compacting what the watch has yet to report.
+func compactBehind(ctx context.Context, client *clientv3.Client, watched *atomic.Int64) {
+	for compacted := int64(0); ctx.Err() == nil; time.Sleep(5 * time.Second) {
+		if revision := watched.Load(); revision > compacted {
+			if _, err := client.Compact(ctx, revision); err != nil && ctx.Err() == nil {
+				fmt.Fprintln(os.Stderr, "compaction failed:", err)
+			}
+			compacted = revision
+		}
+	}
+}
+
+// reportStored reports the final version of each key, and waits for the watch to catch up.
+func reportStored(client *clientv3.Client, prefix string, watched *atomic.Int64) error {
+	stored, err := finalRead(client, prefix)
 	if err != nil {
-		return result, err
+		return fmt.Errorf("the final read failed: %w", err)
 	}
-	versions, newest := map[string]int64{}, int64(0)
+	var newest int64
 	for _, kv := range stored.Kvs {
-		versions[string(kv.Key)], newest = kv.Version, max(newest, kv.ModRevision)
+		report("stored", fields{"key": string(kv.Key), "version": kv.Version})
+		newest = max(newest, kv.ModRevision)
 	}
-	// A watch that stays behind is reported below, as missed events.
-	for end := time.Now().Add(30 * time.Second); w.watchedRevision() < newest && time.Now().Before(end) && ctx.Err() == nil; {
+	// A watch that stays behind is no error here: the check finds the missed events.
+	for start := time.Now(); watched.Load() < newest && time.Since(start) < 30*time.Second; {
 		time.Sleep(5 * time.Millisecond)
 	}
-
-	w.watchMutex.Lock()
-	defer w.watchMutex.Unlock()
-	if w.watchError != nil {
-		result.Violations = append(result.Violations, "the watch ended: "+w.watchError.Error())
-	}
-	for key, log := range w.attempts {
-		if err := log.check(versions[key], w.events[key]); err != nil {
-			result.Violations = append(result.Violations, key+": "+err.Error())
-		}
-	}
-	return result, nil
+	return nil
 }
 
-func (w *workload) close() {
-	if w.callers != nil {
-		w.stop()
-	}
-	for _, client := range w.clients {
-		client.Close()
+// finalRead retries for two minutes, because the cluster may still be recovering.
+func finalRead(client *clientv3.Client, prefix string) (*clientv3.GetResponse, error) {
+	for start := time.Now(); ; time.Sleep(20 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		stored, err := client.Get(ctx, prefix, clientv3.WithPrefix())
+		cancel()
+		if err == nil || time.Since(start) > 2*time.Minute {
+			return stored, err
+		}
 	}
 }

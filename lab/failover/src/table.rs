@@ -1,0 +1,259 @@
+//! `table`: how long the followers' clients wait when the leader is killed, is paused, or has a hanging disk.
+
+use std::num::NonZeroU32;
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+use serde_json::json;
+use synod_chart::{Axis, Chart, Color};
+use synod_rig::{Cluster, Member};
+
+use crate::options::Options;
+use crate::report::{self, Report, count, millis, seconds};
+use crate::store::{Leader, Store};
+use crate::time::{now_us, positive_duration, sleep, timestamp};
+use crate::waits::WARM_UP;
+use crate::workload::{Outcome, POLL_INTERVAL, Workload};
+
+#[derive(Args)]
+pub(crate) struct Settings {
+    /// Trials of each fault in each store
+    #[arg(long, default_value = "50")]
+    trials: NonZeroU32,
+    /// A fault ends after this long, even if clients still wait
+    #[arg(long, default_value = "4s", value_parser = positive_duration)]
+    lasts: Duration,
+    /// Clusters of Synod that run trials side by side; more distort waits of milliseconds
+    #[arg(long, default_value = "1")]
+    clusters: NonZeroU32,
+    /// Clusters of etcd that run trials side by side; its waits are timeouts
+    #[arg(long, default_value = "5")]
+    etcd_clusters: NonZeroU32,
+    /// The faults, separated by commas
+    #[arg(long, default_value = "kill,pause,disk", value_delimiter = ',')]
+    faults: Vec<Fault>,
+    /// Write an SVG chart to this file
+    #[arg(long, value_name = "FILE")]
+    chart: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+enum Fault {
+    Kill,
+    Pause,
+    Disk,
+}
+
+impl Fault {
+    fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    fn title(self) -> &'static str {
+        match self {
+            Fault::Kill => "is killed",
+            Fault::Pause => "is paused",
+            Fault::Disk => "has a hanging disk",
+        }
+    }
+
+    /// Only requests that begin this long after the fault show that clients are served again.
+    fn minimum_us(self) -> i64 {
+        match self {
+            Fault::Kill => 50_000,
+            // Synod counts a silence shorter than the election timeout as a false suspicion, and is slower in later trials.
+            Fault::Pause => 1_500_000,
+            // Synod's leader keeps committing on its followers' disks, and steps down after 2 s. That must be measured too.
+            Fault::Disk => 2_500_000,
+        }
+    }
+
+    /// The fault is in effect for as long as `during` runs.
+    fn inject(self, leader: &Member, during: impl FnOnce() -> Result<()>) -> Result<()> {
+        match self {
+            Fault::Kill => {
+                leader.kill();
+                during()?;
+                leader.start()?;
+            }
+            Fault::Pause => {
+                leader.pause();
+                during()?;
+                leader.resume();
+            }
+            Fault::Disk => {
+                let _hanging = leader.slow_disk(Duration::from_secs(60))?;
+                during()?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The trials of one fault in one store.
+#[derive(Serialize)]
+struct Series {
+    store: &'static str,
+    fault: Fault,
+    median_ms: f64,
+    worst_ms: f64,
+    failed_requests: u64,
+    trials: Vec<Trial>,
+}
+
+#[derive(Serialize)]
+struct Trial {
+    #[serde(flatten)]
+    outcome: Outcome,
+    fault_at: String,
+    /// How far the term (or view) advanced.
+    terms: u64,
+}
+
+pub(crate) fn measure(settings: &Settings, options: &Options) -> Result<Report> {
+    let stores = options.stores()?;
+    let mut all = Vec::new();
+    for &fault in &settings.faults {
+        for store in &stores {
+            let series = settings.run_series(store, fault, &options.client);
+            all.push(series.with_context(|| format!("{}, {}", store.name, fault.name()))?);
+        }
+    }
+
+    let mut report =
+        Report::new("| the leader | store | median | worst | failed requests |\n|---|---|---:|---:|---:|");
+    for series in &all {
+        let Series { store, fault, median_ms, worst_ms, failed_requests, trials } = series;
+        let cells = [fault.title(), store, &millis(*median_ms), &millis(*worst_ms), &count(*failed_requests)];
+        report.add_row(&cells, &[json!(series)]);
+        for trial in trials {
+            report.add_violations(&format!("{store}, {}", fault.name()), &trial.outcome.violations);
+        }
+    }
+    report.notes.push(format!(
+        "The longest wait of any request in a trial; {} trials a row. A fault ends when all clients are served again, or after {}.",
+        settings.trials,
+        seconds(settings.lasts)
+    ));
+    let clusters: Vec<_> =
+        stores.iter().map(|store| format!("{} of {}", settings.clusters_of(store), store.name)).collect();
+    report.notes.push(format!("Clusters running at a time: {}.", clusters.join(", then ")));
+    report.add_verdict();
+
+    if let Some(file) = &settings.chart {
+        // A chart that cannot be written must not cost the results.
+        if let Err(error) = report::write(file, &chart(&all)) {
+            eprintln!("{error:#}");
+        }
+        if let Some(directory) = options.into.as_deref().and_then(Path::parent) {
+            let link = file.strip_prefix(directory).unwrap_or(file);
+            report.image = Some(format!("![The longest wait in each trial]({})", link.display()));
+        }
+    }
+    Ok(report)
+}
+
+impl Settings {
+    fn clusters_of(&self, store: &Store) -> u32 {
+        let clusters = if store.program.is_synod() { self.clusters } else { self.etcd_clusters };
+        clusters.min(self.trials).get()
+    }
+
+    fn run_series(&self, store: &Store, fault: Fault, client: &Path) -> Result<Series> {
+        let mut trials = Vec::new();
+        thread::scope(|scope| {
+            let spawn = |worker| scope.spawn(move || self.run_cluster(store, fault, client, worker));
+            let workers: Vec<_> = (0..self.clusters_of(store)).map(spawn).collect();
+            for worker in workers {
+                trials.extend(worker.join().expect("a trial does not panic")?);
+            }
+            anyhow::Ok(())
+        })?;
+        let mut longest: Vec<f64> = trials.iter().map(|trial| trial.outcome.waits.longest_wait_ms).collect();
+        longest.sort_by(f64::total_cmp);
+        let last = longest.len() - 1;
+        Ok(Series {
+            store: store.name,
+            fault,
+            median_ms: f64::midpoint(longest[last / 2], longest[longest.len() / 2]),
+            worst_ms: longest[last],
+            failed_requests: trials.iter().map(|trial| trial.outcome.waits.failed_requests).sum(),
+            trials,
+        })
+    }
+
+    /// Runs the share of the trials that falls to one of the clusters.
+    fn run_cluster(&self, store: &Store, fault: Fault, client: &Path, worker: u32) -> Result<Vec<Trial>> {
+        let clusters = self.clusters_of(store);
+        // Staggered, so that one cluster's restart does not always meet another's fault.
+        sleep(WARM_UP * worker / clusters)?;
+        let cluster = store.start(&format!("{}-{worker}", fault.name()), None)?;
+        let mut trials = Vec::new();
+        for number in (worker + 1..=self.trials.get()).step_by(clusters as usize) {
+            let trial = self.run_trial(&cluster, fault, client)?;
+            eprintln!("{}, {}, trial {number}: {}", store.name, fault.name(), trial.outcome.waits);
+            trials.push(trial);
+        }
+        Ok(trials)
+    }
+
+    fn run_trial(&self, cluster: &Cluster, fault: Fault, client: &Path) -> Result<Trial> {
+        let leader = Leader::wait_for(cluster)?;
+        let mut workload = Workload::start(client, cluster, &leader.follower_endpoints(cluster))?;
+        // Synod's failure timeout adapts after ten heartbeats. The random part spreads the faults over one more.
+        sleep(Duration::from_micros(fastrand::u64(1_200_000..1_300_000)))?;
+        if Leader::wait_for(cluster)?.number != leader.number {
+            eprintln!("the leader changed before the fault; repeating the trial");
+            drop(workload);
+            return self.run_trial(cluster, fault, client);
+        }
+
+        workload.end_warm_up();
+        let fault_at = timestamp(now_us());
+        let member = cluster.member(leader.number);
+        fault.inject(&member, || {
+            let deadline = Instant::now() + self.lasts;
+            let earliest_us = now_us() + fault.minimum_us();
+            while !workload.is_served_since(earliest_us) && Instant::now() < deadline {
+                sleep(POLL_INTERVAL)?;
+            }
+            workload.stop();
+            Ok(())
+        })?;
+        let outcome = workload.verify()?;
+        member.await_ready()?;
+        Ok(Trial { outcome, fault_at, terms: Leader::wait_for(cluster)?.term - leader.term })
+    }
+}
+
+/// Every trial as a point on a logarithmic axis, with a row for each series.
+fn chart(all: &[Series]) -> String {
+    let worst_ms = all.iter().map(|series| series.worst_ms).fold(1000.0, f64::max);
+    let decades = worst_ms.log10().ceil() as i32;
+    let ticks = (0..=decades).map(|exponent| 10f64.powi(exponent)).map(|ms| (ms, millis(ms)));
+    let x_axis = Axis::log(1.0..10f64.powi(decades))
+        .ticks(ticks)
+        .title("one point for each trial; a line at the median");
+    let name = |series: &Series| {
+        format!("{}: {}, median {}", series.fault.title(), series.store, millis(series.median_ms))
+    };
+    let size = (780.0, 50.0 + 36.0 * all.len() as f64);
+    let y_axis = Axis::rows(all.iter().map(name));
+    let mut chart = Chart::new("The longest wait of a client when the leader fails", size, x_axis, y_axis);
+    for (row, series) in all.iter().enumerate() {
+        let top = row as f64;
+        let color = if series.store == "Synod" { Color::Teal } else { Color::Amber };
+        for (number, trial) in series.trials.iter().enumerate() {
+            // Multiples of the golden ratio spread equal waits evenly over the row.
+            let offset = (0.5 + number as f64 * std::f64::consts::GOLDEN_RATIO).fract();
+            chart.point(color, (trial.outcome.waits.longest_wait_ms, top + 0.2 + 0.6 * offset), "");
+        }
+        chart.line(Color::Gray, [(series.median_ms, top + 0.05), (series.median_ms, top + 0.95)]);
+    }
+    chart.document(&[])
+}

@@ -1,0 +1,62 @@
+//! Durations in flags, times in the results, and a sleep that Ctrl-C ends.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use chrono::{DateTime, Local, SecondsFormat};
+
+/// Parses a duration in Go's syntax, such as `150ms` or `1m30s`.
+pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
+    const EXPECTED: &str = "expected a duration such as 500ms, 10s, 5m or 1h30m";
+    let mut seconds = 0.0;
+    let mut rest = text;
+    while !rest.is_empty() && text != "0" {
+        let (number, tail) = rest.split_at(rest.find(char::is_alphabetic).ok_or(EXPECTED)?);
+        let (unit, tail) = tail.split_at(tail.find(char::is_numeric).unwrap_or(tail.len()));
+        let units = [("ns", 1e-9), ("us", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
+        let (_, factor) = units.into_iter().find(|(name, _)| *name == unit).ok_or(EXPECTED)?;
+        seconds += number.parse::<f64>().map_err(|_| EXPECTED)? * factor;
+        rest = tail;
+    }
+    // The upper bound keeps deadlines from overflowing.
+    if (0.0..1e9).contains(&seconds) { Ok(Duration::from_secs_f64(seconds)) } else { Err(EXPECTED) }
+}
+
+pub(crate) fn positive_duration(text: &str) -> Result<Duration, &'static str> {
+    Some(duration(text)?).filter(|it| !it.is_zero()).ok_or("the duration must be positive")
+}
+
+/// Microseconds since 1970: the clock that this program and the Go program share.
+pub(crate) fn now_us() -> i64 {
+    Local::now().timestamp_micros()
+}
+
+/// Local time as in the members' logs.
+pub(crate) fn timestamp(micros: i64) -> String {
+    let time = DateTime::from_timestamp_micros(micros).unwrap_or_default();
+    time.with_timezone(&Local).to_rfc3339_opts(SecondsFormat::Micros, true)
+}
+
+pub(crate) fn sleep(duration: Duration) -> Result<()> {
+    let end = Instant::now() + duration;
+    while let Some(left) = end.checked_duration_since(Instant::now()) {
+        ensure!(!synod_rig::interrupted(), "interrupted");
+        std::thread::sleep(left.min(Duration::from_millis(100)));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_have_the_syntax_of_go() {
+        for (text, millis) in [("0", 0), ("150ms", 150), ("1.5s", 1500), ("1m30s", 90_000)] {
+            assert_eq!(duration(text), Ok(Duration::from_millis(millis)));
+        }
+        for text in ["", "0s", "5", "s", "-1s", "3 days", "9999999999h"] {
+            assert!(positive_duration(text).is_err(), "{text}");
+        }
+    }
+}
