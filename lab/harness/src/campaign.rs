@@ -11,10 +11,10 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail, ensure};
 use synod_core::Rng;
+use synod_rig::interrupted;
 
 use crate::args::{Common, Nemesis};
 use crate::outcome::{Outcome, Validity, Verdict, counted};
-use crate::process::interrupted;
 use crate::schedule::{Aim, FaultKind, Schedule};
 use crate::store::Store;
 use crate::{page, report, shrink};

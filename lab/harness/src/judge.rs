@@ -11,9 +11,9 @@ use synod_check::budget::{Budget, Watcher};
 use synod_check::formats::Reader;
 use synod_check::html;
 use synod_check::ruling::Ruling;
+use synod_rig::interrupted;
 
 use crate::outcome::{Validity, Verdict};
-use crate::process::interrupted;
 
 /// How long `synod test` lets the checker search for one verdict before it is unknown.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(120);

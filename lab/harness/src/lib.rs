@@ -7,7 +7,6 @@
 //! |---|---|
 //! | [`args`] | the flags of all subjects |
 //! | [`schedule`] | the faults of a run, drawn from a seed or given as text |
-//! | [`process`] | child processes that cannot outlive the run |
 //! | [`judge`] | the checker's verdict on a recorded history |
 //! | [`outcome`], [`events`] | the result of a run, and the events for its page |
 //! | [`campaign`] | many seeds side by side, repetition, shrinking, reports |
@@ -23,7 +22,6 @@ pub mod judge;
 mod nodes;
 pub mod outcome;
 mod page;
-pub mod process;
 mod report;
 pub mod schedule;
 mod shrink;
@@ -81,12 +79,12 @@ impl Args {
 
 /// Runs `synod test`. It handles Ctrl-C and stops all children of this process, so call it once, from `main`.
 pub fn run(args: &Args) -> ExitCode {
-    let status = process::Supervisor::install().and_then(|_supervisor| {
+    let status = synod_rig::Supervisor::install().and_then(|_supervisor| {
         let subject = args.subject()?;
         campaign::run(&args.common, &*subject)
     });
     ExitCode::from(match status {
-        _ if process::interrupted() => {
+        _ if synod_rig::interrupted() => {
             eprintln!("synod test: interrupted; all nodes were stopped");
             130
         }

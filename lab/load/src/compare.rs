@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
+use synod_rig::{Program, Tls};
 
-use crate::cluster::{Cluster, Contender};
+use crate::cluster::Cluster;
 use crate::experiments::{experiment, settle};
 use crate::memory;
 use crate::results::{Figure, Results};
@@ -21,7 +22,7 @@ use crate::rows::{Row, rows};
 /// The servers to compare, and the duration.
 pub struct Options {
     /// All servers; the first is Synod.
-    pub contenders: Vec<Contender>,
+    pub contenders: Vec<Program>,
     /// How often all experiments are run.
     pub rounds: usize,
     /// How often each server is measured in a row, in each round.
@@ -76,11 +77,11 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
                     let name = &options.contenders[at].name;
                     say(&format!("round {round}: {name}: {}", row.name));
                     let kept = clusters[at].take().filter(|_| !row.needs_new_cluster());
-                    let mut cluster = match kept {
+                    let cluster = match kept {
                         Some(cluster) => cluster,
                         None => start(&options.contenders[at], row, &options.directory).await?,
                     };
-                    match take_turn(&mut cluster, row, options, pauses, best_etcd_put).await {
+                    match take_turn(&cluster, row, options, pauses, best_etcd_put).await {
                         Ok(figures) => {
                             if name.starts_with("etcd") && row.name == "put" {
                                 best_etcd_put = figures[0].value.max(best_etcd_put);
@@ -114,7 +115,7 @@ fn order(servers: usize, turns: Range<usize>) -> impl Iterator<Item = (usize, us
 
 /// Measures a row, and leaves the cluster so that it takes nothing from the next server's turn.
 async fn take_turn(
-    cluster: &mut Cluster,
+    cluster: &Cluster,
     row: &Row,
     options: &Options,
     pauses: bool,
@@ -129,18 +130,18 @@ async fn take_turn(
     }
     let figures = experiment(cluster, row, options.measure, options.compact_every, etcd_put).await?;
     match pauses {
-        true => cluster.pause()?,
+        true => cluster.pause(),
         false => settle(cluster).await?,
     }
     Ok(figures)
 }
 
 /// A new cluster of the kind that a row needs.
-async fn start(contender: &Contender, row: &Row, directory: &Path) -> Result<Cluster> {
+async fn start(contender: &Program, row: &Row, directory: &Path) -> Result<Cluster> {
     // The memory of the cluster before this one is given back meanwhile, and not in a measurement.
     let given_back = tokio::time::sleep(memory::GIVING_BACK);
-    let contender = Contender { has_tls: row.has_tls, ..contender.clone() };
-    let cluster = Cluster::start(&contender, row.members, directory).await?;
+    let tls = if row.has_tls { Tls::Server } else { Tls::None };
+    let cluster = Cluster::start(contender, row.members, directory, tls).await?;
     given_back.await;
     Ok(cluster)
 }

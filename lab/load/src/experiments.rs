@@ -8,6 +8,7 @@ use bytes::Bytes;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_client::Client;
+use synod_rig::usage::{forget_peak, usage};
 
 use crate::cluster::Cluster;
 use crate::connect::call;
@@ -16,7 +17,6 @@ use crate::drive::{fill, run};
 use crate::greedy;
 use crate::measure::Meter;
 use crate::plan::{End, Kind, Pace, Plan};
-use crate::process::{forget_peak, usage};
 use crate::report::Report;
 use crate::results::{Better, Figure};
 use crate::rows::{Experiment, Row};
@@ -49,7 +49,7 @@ pub(crate) async fn settle(cluster: &Cluster) -> Result<()> {
 
 /// Runs one experiment, in which each measurement takes `measure`; `etcd_put` is the rate of etcd's puts, if known.
 pub(crate) async fn experiment(
-    cluster: &mut Cluster,
+    cluster: &Cluster,
     row: &Row,
     measure: Duration,
     compact_every: Option<Duration>,
@@ -240,7 +240,7 @@ async fn beside_a_greedy_client(
     settle(cluster).await?;
     plan.pace = Pace::Open { rate: GREEDY_RATE };
     let before = cluster.usage()?.cpu;
-    let probe = DiskProbe::start(cluster.directory())?;
+    let probe = DiskProbe::start(cluster.rig.directory())?;
     let reader = greedy::Reader::start(leader, form, GREEDY_KEYS)?;
     let report = measured(cluster, &plan).await;
     let sync = report
@@ -258,7 +258,7 @@ async fn beside_a_greedy_client(
     Ok(figures)
 }
 
-async fn with_keys(cluster: &mut Cluster, keys: u64) -> Result<Vec<Figure>> {
+async fn with_keys(cluster: &Cluster, keys: u64) -> Result<Vec<Figure>> {
     let count = cluster.endpoints().len();
     let leader = cluster.leader().await?;
     fill(cluster.endpoints()[leader], keys, 16, 256).await?;
@@ -289,10 +289,10 @@ async fn with_keys(cluster: &mut Cluster, keys: u64) -> Result<Vec<Figure>> {
     }
     times.sort_unstable();
     let after = usage(&pid).map_err(|why| anyhow::anyhow!(why))?.resident_peak;
-    cluster.kill_all();
+    cluster.rig.kill_all();
     let started = Instant::now();
     for at in 0..count {
-        cluster.start_member(at)?;
+        cluster.rig.member(at).start()?;
     }
     let put = pb::PutRequest { key: Bytes::from_static(b"first"), ..pb::PutRequest::default() };
     while call::<pb::PutResponse>(endpoint, Method::Put, &put).await.is_err() {

@@ -12,8 +12,9 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_net::{PeerSecurity, http};
+use synod_rig::{Program, Tls};
 
-use crate::cluster::{Cluster, Contender};
+use crate::cluster::Cluster;
 use crate::connect::call;
 use crate::experiments::measured;
 use crate::plan::{End, Kind, Plan};
@@ -48,12 +49,12 @@ pub struct Figures {
 /// # Errors
 /// If the cluster does not serve.
 pub async fn figures(
-    contender: &Contender,
+    contender: &Program,
     members: usize,
     directory: &Path,
     measure: Duration,
 ) -> Result<Figures> {
-    let mut cluster = Cluster::start(contender, members, directory).await?;
+    let cluster = Cluster::start(contender, members, directory, Tls::None).await?;
     let asked = asked(&cluster).await;
     let started = Instant::now();
     let put = pb::PutRequest { key: "first".into(), ..pb::PutRequest::default() };
@@ -78,7 +79,7 @@ pub async fn figures(
     let each = |name: fn(&Spent) -> f64| (name(&after) - name(&before)) / puts.max(1.0);
     let recovery = match members {
         1 | 2 => Duration::ZERO,
-        _ => recovery(&mut cluster).await?,
+        _ => recovery(&cluster).await?,
     };
     Ok(Figures {
         rate: many.rate(),
@@ -95,7 +96,7 @@ async fn asked(cluster: &Cluster) -> usize {
     cluster.leader().await.unwrap_or(0)
 }
 
-async fn recovery(cluster: &mut Cluster) -> Result<Duration> {
+async fn recovery(cluster: &Cluster) -> Result<Duration> {
     let mut times = Vec::new();
     for _ in 0..FAILURES {
         let dead = asked(cluster).await;
@@ -103,12 +104,12 @@ async fn recovery(cluster: &mut Cluster) -> Result<Duration> {
             .filter(|at| *at != dead)
             .map(|at| cluster.endpoints()[at])
             .collect();
-        cluster.kill(dead);
+        cluster.rig.member(dead).kill();
         let killed = Instant::now();
         let recovered = tokio::time::timeout(RECOVERY_MAX, first_answer(&survivors)).await.is_ok();
         ensure!(recovered, "no surviving member answered a put within {RECOVERY_MAX:?}");
         times.push(killed.elapsed());
-        cluster.start_member(dead)?;
+        cluster.rig.member(dead).start()?;
         cluster.wait_until_served().await?;
     }
     times.sort_unstable();

@@ -5,8 +5,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, BufWriter, Write};
+use std::io;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -14,13 +13,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use prost::Message;
 use serde_json::json;
 use synod_api::etcdserverpb as pb;
+use synod_rig::HistoryFile;
 
 use crate::workload::{Access, Ask, Workload};
 
 /// The history file, shared by all connections.
 pub(crate) struct Book {
-    out: BufWriter<File>,
-    failed: Option<io::Error>,
+    file: HistoryFile,
     processes: u64,
     values: u64,
     /// The prefix of all keys of this run.
@@ -45,15 +44,11 @@ struct Open {
 
 impl Book {
     pub(crate) fn create(path: &Path) -> io::Result<Rc<RefCell<Book>>> {
-        let mut out = BufWriter::new(File::create(path)?);
-        writeln!(
-            out,
-            "{}",
-            json!({ "synod": "history", "version": 1, "model": "register", "initial": null })
-        )?;
+        let mut file = HistoryFile::create(path)?;
+        file.write_header(&json!({ "model": "register", "initial": null }));
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
         let prefix = format!("history/{now:x}/");
-        Ok(Rc::new(RefCell::new(Book { out, failed: None, processes: 0, values: 0, prefix })))
+        Ok(Rc::new(RefCell::new(Book { file, processes: 0, values: 0, prefix })))
     }
 
     /// Finishes the file.
@@ -61,13 +56,7 @@ impl Book {
     /// # Errors
     /// The first error while writing it.
     pub(crate) fn finish(&mut self) -> io::Result<()> {
-        self.failed.take().map_or_else(|| self.out.flush(), Err)
-    }
-
-    fn write(&mut self, line: &serde_json::Value) {
-        if let Err(error) = writeln!(self.out, "{line}") {
-            self.failed.get_or_insert(error);
-        }
+        self.file.flush()
     }
 }
 
@@ -109,11 +98,11 @@ impl History {
                 self.free.push(open.process);
                 let Some(value) = read(answer).filter(|_| !failed) else { return };
                 let line = json!({ "process": open.process, "f": "read", "key": open.key, "value": value, "start": start, "end": end });
-                return self.book.borrow_mut().write(&line);
+                return self.book.borrow_mut().file.write(&line);
             }
         };
         self.free.push(open.process);
-        self.book.borrow_mut().write(&line);
+        self.book.borrow_mut().file.write(&line);
     }
 
     /// Records the requests in flight as never completed.
@@ -126,7 +115,7 @@ impl History {
     fn write_open(&self, open: &Open, start: u64) {
         let Some(value) = open.value else { return };
         let line = json!({ "process": open.process, "f": "write", "key": open.key, "value": value, "start": start, "type": "info" });
-        self.book.borrow_mut().write(&line);
+        self.book.borrow_mut().file.write(&line);
     }
 }
 

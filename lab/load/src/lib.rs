@@ -9,7 +9,7 @@
 //!
 //! | file | what |
 //! |---|---|
-//! | `command` | `synod bench`: flags and output, with the feature `command` |
+//! | `command` | `synod bench`: flags and output |
 //! | `plan` | the parameters of a run: connections, streams, workload, rate, sizes |
 //! | `workload` | generates requests: keys, values, methods |
 //! | `wire` | an HTTP/2 connection with many streams, without a socket |
@@ -23,9 +23,8 @@
 //! | `pace` | a precise timer |
 //! | `measure` | histograms, and throughput by second |
 //! | `timeline` | results over time, for charts |
-//! | `process` | CPU and memory of the server processes, from the kernel |
 //! | `disk_probe` | the longest sync of the disk during a load |
-//! | `cluster` | clusters of local processes, Synod or etcd |
+//! | `cluster` | the clusters that are measured, Synod or etcd, started by `synod-rig` |
 //! | `compare` | Synod and etcd in alternation |
 //! | `rows`, `experiments`, `greedy` | what is compared, and how each row is measured |
 //! | `results`, `pairs` | the figures and their ratios; a ratio turn by turn, with its uncertainty |
@@ -35,7 +34,6 @@
 //! | `report`, `html`, `units` | results as text, JSON and a page with charts |
 
 pub mod cluster;
-#[cfg(feature = "command")]
 mod command;
 pub mod compact;
 pub mod compare;
@@ -55,7 +53,6 @@ mod memory;
 mod pace;
 mod pairs;
 pub mod plan;
-pub mod process;
 pub mod report;
 mod results;
 mod rows;
@@ -66,5 +63,4 @@ pub mod watch;
 mod wire;
 pub mod workload;
 
-#[cfg(feature = "command")]
-pub use command::{Options, run};
+pub use command::{CommitCost, Options, Protocol, Setting, run};

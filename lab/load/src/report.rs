@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use synod_rig::usage::Usage;
 
 use crate::drive::Outcome;
 use crate::html::Chapter;
 use crate::measure::Meter;
 use crate::plan::{Choice, Kind, Pace, Plan};
-use crate::process::Usage;
 use crate::units::{each_second, micros, short};
 use crate::watch::{WatchOutcome, WatchPlan};
 

@@ -1,13 +1,13 @@
 //! Records what the clients saw: `history.jsonl` for the checker, and the events and figures of the report.
 
-use std::fs::File;
-use std::io::{self, BufWriter, Write};
+use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use synod_rig::HistoryFile;
 
 use super::client::Failure;
 use crate::events::{EventLog, Kind};
@@ -49,32 +49,22 @@ pub(super) struct Totals {
 /// The history of one run. All times count from its creation.
 pub(super) struct History {
     began: Instant,
-    file: Mutex<HistoryFile>,
+    file: Mutex<Recorder>,
     pub(super) events: Mutex<EventLog>,
 }
 
-struct HistoryFile {
-    out: BufWriter<File>,
-    error: Option<io::Error>,
+struct Recorder {
+    out: HistoryFile,
     next_process: usize,
     totals: Totals,
-}
-
-impl HistoryFile {
-    fn write(&mut self, line: &Value) {
-        if let Err(error) = writeln!(self.out, "{line}") {
-            self.error.get_or_insert(error);
-        }
-    }
 }
 
 impl History {
     /// Creates the file. The page has a row for each of `nodes`, in this order.
     pub(super) fn create(path: &Path, nodes: &[String]) -> io::Result<History> {
-        let out = BufWriter::new(File::create(path)?);
-        let mut file =
-            HistoryFile { out, error: None, next_process: FIRST_SINGLE_PROCESS, totals: Totals::default() };
-        file.write(&json!({ "synod": "history", "version": 1, "model": "etcd" }));
+        let mut out = HistoryFile::create(path)?;
+        out.write_header(&json!({ "model": "etcd" }));
+        let file = Recorder { out, next_process: FIRST_SINGLE_PROCESS, totals: Totals::default() };
         let mut events = EventLog::default();
         nodes.iter().for_each(|name| _ = events.row(name));
         Ok(History { began: Instant::now(), file: Mutex::new(file), events: Mutex::new(events) })
@@ -123,12 +113,12 @@ impl History {
                 file.totals.unknown += 1;
             }
         }
-        file.write(&line);
+        file.out.write(&line);
     }
 
     /// Records a watch stream.
     pub(super) fn record_stream(&self, watch: Value, responses: Vec<Value>) {
-        self.file.lock().write(&json!({ "watch": watch, "responses": responses }));
+        self.file.lock().out.write(&json!({ "watch": watch, "responses": responses }));
     }
 
     /// How many operations have had no successful response so far.
@@ -140,7 +130,7 @@ impl History {
     /// Completes the file.
     pub(super) fn finish(self) -> io::Result<(Totals, EventLog)> {
         let mut file = self.file.into_inner();
-        file.error.map_or_else(|| file.out.flush(), Err)?;
+        file.out.flush()?;
         Ok((file.totals, self.events.into_inner()))
     }
 }

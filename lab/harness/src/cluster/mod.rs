@@ -2,22 +2,19 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `program`, `members` | the executable, and a [`Cluster`] of its processes |
-//! | `network`, `dialer` | proxies between the members, for partitions without root |
+//! | `program`, `members` | the executable, and its cluster in [`synod_rig`] |
 //! | `nemesis`, `membership` | the faults |
 //! | `registers`, `watches`, `leases`, `locks` | the workloads |
 //! | `client`, `requests`, `session`, `history` | how clients send requests and record them |
 //! | `run`, `verdict` | the phases of a run, and its result |
 
 mod client;
-mod dialer;
 mod history;
 mod leases;
 mod locks;
 mod members;
 mod membership;
 mod nemesis;
-mod network;
 mod program;
 mod registers;
 mod requests;
@@ -30,10 +27,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
+use synod_rig::Program;
 
-pub use self::members::Cluster;
-pub use self::network::Link;
-pub use self::program::{Program, identify};
+use self::members::node_name;
+use self::program::identify;
 use crate::args::{Common, Concurrency, Nemesis};
 use crate::campaign::{Subject, Trial};
 use crate::outcome::Outcome;
@@ -122,11 +119,6 @@ impl ClusterTest {
         let seconds = (clients as f64 / common.rate.unwrap_or(300.0)).abs().min(1e6);
         Ok(ClusterTest { program, members, workloads, clients, interval: Duration::from_secs_f64(seconds) })
     }
-}
-
-/// The name of a first member, and of its row on the page.
-fn node_name(number: usize) -> String {
-    format!("n{number}")
 }
 
 impl Subject for ClusterTest {

@@ -6,9 +6,10 @@ use std::time::Duration;
 use anyhow::Result;
 use parking_lot::Mutex;
 use synod_core::Rng;
+use synod_rig::Link;
 
+use super::members::node_name;
 use super::membership::{Entry, Replacement};
-use super::network::Link;
 use super::session::Load;
 use crate::outcome::{InjectedFault, counted};
 use crate::schedule::{Aim, Fault, FaultKind, Shape};
@@ -54,7 +55,8 @@ impl<'a> Nemesis<'a> {
         let effect = match fault.kind {
             FaultKind::Partition => self.partition(position, fault, member, rng),
             FaultKind::Kill => {
-                let killed: Vec<usize> = members.filter(|member| cluster.kill(*member)).collect();
+                let killed: Vec<usize> =
+                    members.filter(|member| cluster.rig.member(*member).kill()).collect();
                 load.sleep(fault.duration);
                 for &member in killed.iter().filter(|_| !load.is_finished()) {
                     cluster.restart(member)?;
@@ -63,9 +65,10 @@ impl<'a> Nemesis<'a> {
                 count(&killed, "killed")
             }
             FaultKind::Pause => {
-                let paused: Vec<usize> = members.filter(|member| cluster.pause(*member)).collect();
+                let paused: Vec<usize> =
+                    members.filter(|member| cluster.rig.member(*member).pause()).collect();
                 load.sleep(fault.duration);
-                paused.iter().for_each(|member| cluster.resume(*member));
+                paused.iter().for_each(|member| cluster.rig.member(*member).resume());
                 count(&paused, "paused")
             }
             FaultKind::Members => self.replace(member, rng)?,
@@ -90,13 +93,13 @@ impl<'a> Nemesis<'a> {
         let (load, size) = (self.load, self.load.cluster.size());
         let random = rng.below(size as u64) as usize;
         let aimed = match &fault.aim {
-            Aim::Busiest => load.cluster.leader().map(|leader| (leader, " (the leader)")),
+            Aim::Busiest => load.cluster.rig.leader().map(|leader| (leader, " (the leader)")),
             Aim::Ack => {
                 let member = load.next_acknowledgement(fault.at + fault.duration);
                 member.map(|member| (member, " (right after it acknowledged a write)"))
             }
             Aim::Node(name) => {
-                (0..size).find(|member| super::node_name(*member) == *name).map(|member| (member, ""))
+                (0..size).find(|member| node_name(*member) == *name).map(|member| (member, ""))
             }
             Aim::Random | Aim::All => None,
         };
@@ -108,9 +111,9 @@ impl<'a> Nemesis<'a> {
         let set = |links: Vec<Link>| {
             let mut cuts = self.cuts.lock();
             cuts.insert(position, links);
-            cluster.set_cuts(cuts.values().flatten().copied());
+            cluster.rig.set_cuts(cuts.values().flatten().copied());
         };
-        let (links, stalls) = (fault.cuts(cluster.size(), member, rng), cluster.stalls());
+        let (links, stalls) = (fault.cuts(cluster.size(), member, rng), cluster.rig.stalls());
         let end = load.history.now() + fault.duration;
         let mut is_cut = true;
         while let Some(left) = end.checked_sub(load.history.now()).filter(|_| !load.is_over()) {
@@ -122,7 +125,7 @@ impl<'a> Nemesis<'a> {
             is_cut = !is_cut;
         }
         set(Vec::new());
-        let stalled = cluster.stalls() - stalls;
+        let stalled = cluster.rig.stalls() - stalls;
         (stalled > 0).then(|| format!("stalled {}", counted(stalled, "peer connection")))
     }
 

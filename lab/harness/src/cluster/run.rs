@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use synod_api::{Method, etcdserverpb as pb};
 use synod_core::Rng;
+use synod_rig::interrupted;
 
 use super::client::{Client, Failure};
 use super::history::History;
@@ -18,7 +19,6 @@ use super::{ClusterTest, Workload, leases, locks, membership, registers, verdict
 use crate::campaign::{Subject, Trial};
 use crate::events::Kind;
 use crate::outcome::{Outcome, Validity, Verdict};
-use crate::process::interrupted;
 
 /// How long `synod test --cluster` waits for new members to serve, and for each step of the recovery after the faults.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
@@ -35,7 +35,7 @@ struct Stall(String);
 
 /// Executes a trial.
 pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
-    let cluster = Cluster::start(&test.program, test.members, Some(&trial.directory))?;
+    let cluster = Cluster::start(&test.program, test.members, &trial.directory)?;
     let mut warnings = Vec::new();
     let workloads = prepare(test, &cluster, &mut warnings)?;
 
@@ -104,7 +104,7 @@ fn prepare(test: &ClusterTest, cluster: &Cluster, warnings: &mut Vec<String>) ->
             ensure!(
                 began.elapsed() < RECOVERY_MAX,
                 "the cluster did not start: member {name} does not serve reads ({failure}); its log ends:\n{}",
-                cluster.log_tail(&name)
+                cluster.log_tail(member)
             );
             thread::sleep(2 * TICK);
         }
@@ -130,7 +130,7 @@ impl Drop for Stop<'_> {
     fn drop(&mut self) {
         self.0.finish();
         // This ends the calls in flight.
-        (0..self.0.cluster.size()).for_each(|member| _ = self.0.cluster.kill(member));
+        self.0.cluster.rig.kill_all();
     }
 }
 
@@ -195,7 +195,7 @@ impl<'a> Run<'a> {
             if faults.iter().all(ScopedJoinHandle::is_finished) {
                 return Ok(());
             }
-            let log = load.cluster.changing().map(|name| load.cluster.log_tail(&name)).unwrap_or_default();
+            let log = load.cluster.changing().map(|member| load.cluster.log_tail(member)).unwrap_or_default();
             Err(format!(
                 "a membership change has not completed ({})\n{log}",
                 self.nemesis.change_status.lock()
@@ -224,7 +224,7 @@ impl<'a> Run<'a> {
             let name = cluster.name(member);
             self.retry(|| {
                 let silent = |failure| {
-                    format!("member {name} does not serve reads ({failure})\n{}", cluster.log_tail(&name))
+                    format!("member {name} does not serve reads ({failure})\n{}", cluster.log_tail(member))
                 };
                 session.member = member;
                 session.execute(&list(registers::DIRECTORY)).map_err(silent)?;

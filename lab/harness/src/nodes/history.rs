@@ -1,13 +1,12 @@
 //! Writes the operations of the clients to `history.jsonl`, as the events that `synod check` reads, and counts them.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
 use serde_json::{Value, json};
+use synod_rig::HistoryFile;
 
 use crate::outcome::Latencies;
 use crate::workloads::Request;
@@ -48,7 +47,7 @@ impl Tally {
 
 pub(super) struct History {
     pub(super) path: PathBuf,
-    file: BufWriter<File>,
+    file: HistoryFile,
     lines: u64,
     pub(super) bytes: usize,
     pub(super) tallies: BTreeMap<&'static str, Tally>,
@@ -60,8 +59,7 @@ pub(super) struct History {
 impl History {
     pub(super) fn create(directory: &Path) -> anyhow::Result<History> {
         let path = directory.join("history.jsonl");
-        let file =
-            BufWriter::new(File::create(&path).with_context(|| format!("cannot create {}", path.display()))?);
+        let file = HistoryFile::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
         Ok(History { path, file, lines: 0, bytes: 0, tallies: BTreeMap::new(), operations: 0, succeeded: 0 })
     }
 
@@ -120,7 +118,8 @@ impl History {
         );
         self.lines += 1;
         self.bytes += line.len() + 1;
-        writeln!(self.file, "{line}").with_context(|| format!("cannot write {}", self.path.display()))
+        self.file.write(&line);
+        self.file.check().with_context(|| format!("cannot write {}", self.path.display()))
     }
 
     pub(super) fn flush(&mut self) -> anyhow::Result<()> {

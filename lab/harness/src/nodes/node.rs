@@ -14,7 +14,6 @@ use mio::{Interest, Registry, Token};
 
 use super::Program;
 use crate::events::excerpt;
-use crate::process::ProcessGroup;
 
 /// The longest line that a node of `synod test` may print.
 pub(super) const LINE_BYTES_MAX: usize = 8 << 20;
@@ -72,7 +71,7 @@ impl Lines {
 }
 
 struct Process {
-    group: ProcessGroup,
+    group: synod_rig::Process,
     stdin: Sender,
     writable: bool,
     stdout: Lines,
@@ -163,7 +162,7 @@ impl Node {
         command.env("PWD", &self.directory).env("SYNOD_DATA_DIR", &self.directory);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut group =
-            ProcessGroup::spawn(&mut command).map_err(|error| cannot_start(&program.path, &error))?;
+            synod_rig::Process::spawn(&mut command).map_err(|error| cannot_start(&program.path, &error))?;
         let child = &mut group.child;
         let pipes = child.stdin.take().zip(child.stdout.take()).zip(child.stderr.take());
         let ((stdin, stdout), stderr) = pipes.context("the node has no pipes")?;

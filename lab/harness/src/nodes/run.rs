@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow};
 use mio::{Events, Poll};
 use synod_core::Rng;
+use synod_rig::interrupted;
 
 use super::Program;
 use super::clients::Clients;
@@ -18,7 +19,6 @@ use super::services::{self, STORED_BYTES_MAX, Services};
 use crate::campaign::Trial;
 use crate::events::{EventLog, Kind, excerpt};
 use crate::outcome::Verdict;
-use crate::process::interrupted;
 use crate::schedule::FaultKind;
 use crate::workloads::Workload;
 

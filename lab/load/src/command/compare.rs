@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use synod_rig::Program;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::flags::seconds_or_off;
-use crate::cluster::Contender;
+use crate::cluster::{other_synod, this_synod};
 use crate::compare::{Options as Plan, compare, names};
 
 #[derive(Args)]
@@ -84,14 +85,14 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
     if compact_every.is_some() && period < 0.01 {
         bail!("--compact-every={period}: expected 0, or at least 0.01 seconds");
     }
-    let mut ours = Contender::synod()?;
+    let mut ours = this_synod()?;
     ours.flags.clone_from(&options.synod_flag);
     let mut contenders = vec![ours];
     for program in &options.synod {
-        contenders.push(Contender::other_synod(program)?);
+        contenders.push(other_synod(program));
     }
     for program in &options.etcd {
-        contenders.push(Contender::etcd(program)?);
+        contenders.push(Program::etcd(program)?);
     }
     let plan = Plan {
         contenders,

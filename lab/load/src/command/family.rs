@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use synod_member::protocol::{self, PROTOCOLS, ServedProtocol};
-use synod_simulate::messages::one_at_a_time;
+use synod_rig::Program;
 
 use super::compare::machine;
-use crate::cluster::Contender;
+use super::setting::{CommitCost, Protocol, Setting};
+use crate::cluster::this_synod;
 use crate::family::{Figures, figures};
 
 /// The cluster sizes to choose from.
@@ -42,14 +42,15 @@ pub(super) struct Options {
 /// A row of the table.
 struct Line {
     name: String,
-    protocol: &'static str,
     members: usize,
+    cost: Option<CommitCost>,
     outcome: Result<Figures>,
 }
 
-pub(super) async fn run(options: &Options) -> Result<ExitCode> {
-    for name in &options.protocols {
-        protocol::find(name)?;
+pub(super) async fn run(setting: &Setting<'_>, options: &Options) -> Result<ExitCode> {
+    let names: Vec<&str> = setting.protocols.iter().map(|protocol| protocol.name).collect();
+    if let Some(name) = options.protocols.iter().find(|name| !names.contains(&name.as_str())) {
+        bail!("--protocol={name}: expected {}", names.join(", "));
     }
     if let Some(count) = options.members.iter().find(|count| !(1..=13).contains(*count)) {
         bail!("--members={count}: expected 1 to 13");
@@ -58,18 +59,18 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
         bail!("--seconds must be 0.1 to 3600");
     }
     let sizes = if options.members.is_empty() { &SIZES[..] } else { &options.members };
-    let wanted = |served: &&ServedProtocol| {
-        options.protocols.is_empty() || options.protocols.iter().any(|name| name == served.row.name)
+    let wanted = |served: &&Protocol| {
+        options.protocols.is_empty() || options.protocols.iter().any(|name| name == served.name)
     };
     let mut lines = Vec::new();
     for members in sizes {
-        for served in PROTOCOLS.iter().filter(wanted).filter(|served| is_size(served, *members)) {
+        for served in setting.protocols.iter().filter(wanted).filter(|served| is_size(served, *members)) {
             for contender in contenders(served)? {
                 eprintln!("{} with {members} members", contender.name);
                 let measure = Duration::from_secs_f64(options.seconds);
                 let outcome = figures(&contender, *members, &options.data_dir, measure).await;
-                let line =
-                    Line { name: contender.name, protocol: served.row.name, members: *members, outcome };
+                let cost = (setting.commit_cost)(served.name, *members as u64);
+                let line = Line { name: contender.name, members: *members, cost, outcome };
                 eprintln!("    {}", line.shown());
                 lines.push(line);
             }
@@ -85,8 +86,8 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
 }
 
 /// Whether to measure this size: 3, 5, 7 and 9, or the first three possible sizes of a protocol that needs 3f + 1.
-fn is_size(served: &ServedProtocol, members: usize) -> bool {
-    let possible = served.row.sizes.possible;
+fn is_size(served: &Protocol, members: usize) -> bool {
+    let possible = served.is_possible;
     if possible(3) {
         members % 2 == 1 && members < 10 && possible(members)
     } else {
@@ -95,32 +96,32 @@ fn is_size(served: &ServedProtocol, members: usize) -> bool {
 }
 
 /// The protocol with each setting that changes its guarantees.
-fn contenders(served: &ServedProtocol) -> Result<Vec<Contender>> {
-    let ours = Contender::synod()?;
+fn contenders(served: &Protocol) -> Result<Vec<Program>> {
+    let ours = this_synod()?;
     let with = |name: String, flags: &[(&str, &str)]| {
         let mut contender = ours.clone();
         contender.name = name;
-        contender.flags.push(format!("--protocol={}", served.row.name));
+        contender.flags.push(format!("--protocol={}", served.name));
         contender.flags.extend(flags.iter().map(|(flag, value)| format!("--{flag}={value}")));
-        contender.needs_keys = served.row.flags.iter().any(|flag| flag.name == "pbft-key");
-        if served.row.flags.iter().any(|flag| flag.name == "after-loss") {
+        contender.needs_keys = served.flags.contains(&"pbft-key");
+        if served.flags.contains(&"after-loss") {
             // After a failover, asynchronous replication otherwise waits for an operator, and recovery could not be
             // measured.
             contender.flags.push("--after-loss=serve".to_owned());
         }
         contender
     };
-    Ok(match served.row.variants {
-        [] => vec![with(served.row.name.to_owned(), &[])],
+    Ok(match served.variants.as_slice() {
+        [] => vec![with(served.name.to_owned(), &[])],
         variants => {
-            variants.iter().map(|it| with(format!("{} {}", served.row.name, it.name), it.flags)).collect()
+            variants.iter().map(|(name, flags)| with(format!("{} {name}", served.name), flags)).collect()
         }
     })
 }
 
 impl Line {
     fn shown(&self) -> String {
-        let counted = match one_at_a_time(self.protocol, self.members as u64) {
+        let counted = match &self.cost {
             Some(cost) => format!("{:.1} | {:.0} | {:.1}", cost.messages, cost.bytes, cost.syncs),
             None => " | | ".to_owned(),
         };

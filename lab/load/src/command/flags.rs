@@ -1,14 +1,12 @@
 //! The flags that all kinds of load share.
 
 use std::fs::{self, File};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use serde_json::Value;
-use synod_ctl::target::{Target, address};
 
 use crate::html::{self, Chapter};
 
@@ -59,12 +57,6 @@ impl Common {
 
 fn cannot_write(file: &Path) -> String {
     format!("--html: cannot write {}", file.display())
-}
-
-/// The addresses of all endpoints, to spread the connections over.
-pub(super) fn addresses(target: &Target) -> Result<Vec<SocketAddr>> {
-    target.login.register()?;
-    target.endpoints.iter().map(|word| address(word, &target.security)).collect()
 }
 
 /// As [`seconds`], where 0 turns something off.

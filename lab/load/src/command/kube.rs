@@ -6,12 +6,13 @@ use std::process::ExitCode;
 
 use anyhow::{Result, anyhow};
 use clap::Args;
-use synod_ctl::target::Target;
+use synod_rig::{Program, Tls};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::compare::machine;
-use super::flags::{addresses, seconds};
-use crate::cluster::{Cluster, Contender};
+use super::flags::seconds;
+use super::setting::Setting;
+use crate::cluster::{Cluster, other_synod, this_synod};
 use crate::kube::{self, Plan, Report};
 
 /// The least quota of the members: the history of a period can be far larger than the objects.
@@ -78,19 +79,19 @@ pub(super) struct Options {
 }
 
 impl Options {
-    fn contender(&self) -> Result<Contender> {
+    fn contender(&self) -> Result<Program> {
         let contender = match (&self.etcd, &self.synod) {
-            (Some(program), _) => Contender::etcd(program)?,
-            (_, Some(program)) => Contender::other_synod(program)?,
-            _ => Contender::synod()?,
+            (Some(program), _) => Program::etcd(program)?,
+            (_, Some(program)) => other_synod(program),
+            _ => this_synod()?,
         };
         let quota = QUOTA_MIN.max(4 * self.pods * self.pod_bytes as u64);
         let flags = [&[format!("--quota-backend-bytes={quota}")], &self.member_flag[..]].concat();
-        Ok(Contender { flags, has_tls: !self.no_tls, ..contender })
+        Ok(contender.with_flags(flags))
     }
 }
 
-pub(super) async fn run(target: &Target, options: &Options) -> Result<ExitCode> {
+pub(super) async fn run(setting: &Setting<'_>, options: &Options) -> Result<ExitCode> {
     let mut plan = Plan {
         endpoints: Vec::new(),
         // Never /registry/: the cluster may belong to a real Kubernetes.
@@ -112,18 +113,18 @@ pub(super) async fn run(target: &Target, options: &Options) -> Result<ExitCode> 
     let (server, report) = match options.members {
         Some(members) => {
             let contender = options.contender()?;
+            let tls = if options.no_tls { Tls::None } else { Tls::Mutual };
             let running = async {
-                let mut cluster =
-                    Cluster::start_with(&contender, members.into(), &options.data_dir, true).await?;
+                let cluster = Cluster::start(&contender, members.into(), &options.data_dir, tls).await?;
                 plan.endpoints = cluster.endpoints();
                 plan.endpoints.rotate_left(cluster.leader().await.unwrap_or(0));
-                kube::run(&plan, Some(&mut cluster), say).await
+                kube::run(&plan, Some(&cluster), say).await
             };
             let report = until_signal(running).await?;
             (Some(contender.name), report)
         }
         None => {
-            plan.endpoints = addresses(target)?;
+            plan.endpoints = (setting.endpoints)()?;
             let report = until_signal(kube::run(&plan, None, say)).await;
             if let Err(error) = until_signal(plan.delete_objects()).await {
                 eprintln!("synod bench: keys may remain under {}: {error:#}", plan.prefix);

@@ -9,10 +9,10 @@ use clap::{Args, ValueEnum};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_client::Client;
-use synod_ctl::target::Target;
 
-use super::flags::{Common, addresses, seconds, seconds_or_off};
+use super::flags::{Common, seconds, seconds_or_off};
 use super::monitor::Monitor;
+use super::setting::Setting;
 use crate::connect::with_deadline;
 use crate::drive;
 use crate::plan::{Choice, End, Kind, Pace, Plan};
@@ -112,7 +112,7 @@ fn lengths(word: &str) -> Result<(Option<usize>, usize), String> {
     }
 }
 
-pub(super) async fn run(cluster: &Target, load: &Options) -> Result<ExitCode> {
+pub(super) async fn run(setting: &Setting<'_>, load: &Options) -> Result<ExitCode> {
     let common = &load.common;
     let kind = match load.kind {
         Word::Put => Kind::Put,
@@ -124,7 +124,7 @@ pub(super) async fn run(cluster: &Target, load: &Options) -> Result<ExitCode> {
         Word::Lease => Kind::Lease,
     };
     let plan = Plan {
-        endpoints: addresses(cluster)?,
+        endpoints: (setting.endpoints)()?,
         connections: common.connections,
         streams: load.streams,
         kind,
@@ -149,7 +149,7 @@ pub(super) async fn run(cluster: &Target, load: &Options) -> Result<ExitCode> {
         || !is_recorded
             && matches!(kind, Kind::Get | Kind::SerializableGet | Kind::Mixed { .. } | Kind::Range { .. })
     {
-        prepare(&plan, load.fill, Duration::from_secs_f64(cluster.command_timeout.clamp(0.001, 86_400.0)))
+        prepare(&plan, load.fill, Duration::from_secs_f64(setting.timeout_seconds.clamp(0.001, 86_400.0)))
             .await?;
     }
     let mut monitor = Monitor::new(&common.pids, plan.warmup + plan.end.after)?;

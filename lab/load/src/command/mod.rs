@@ -6,13 +6,15 @@ mod flags;
 mod kube;
 mod load;
 mod monitor;
+mod setting;
 mod stores;
 mod watch;
 
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use synod_ctl::target::Target;
+
+pub use setting::{CommitCost, Protocol, Setting};
 
 /// Measure throughput, latency and resource usage of an etcd endpoint
 #[derive(Args)]
@@ -42,7 +44,7 @@ enum What {
 
 /// Runs the command.
 #[must_use]
-pub fn run(cluster: &Target, options: &Options) -> ExitCode {
+pub fn run(setting: &Setting<'_>, options: &Options) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -52,11 +54,11 @@ pub fn run(cluster: &Target, options: &Options) -> ExitCode {
     };
     let outcome = runtime.block_on(async {
         match &options.what {
-            What::Load(load) => load::run(cluster, load).await,
-            What::Watch(watch) => watch::run(cluster, watch).await,
-            What::Kube(options) => kube::run(cluster, options).await,
+            What::Load(load) => load::run(setting, load).await,
+            What::Watch(watch) => watch::run(setting, watch).await,
+            What::Kube(options) => kube::run(setting, options).await,
             What::Compare(options) => compare::run(options).await,
-            What::Family(options) => family::run(options).await,
+            What::Family(options) => family::run(setting, options).await,
             What::Stores(options) => stores::run(options).await,
         }
     });

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use indicatif::{ProgressBar, ProgressStyle};
+use synod_rig::usage::{Usage, usage};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-
-use crate::process::{Usage, usage};
 
 pub(super) struct Monitor {
     bar: ProgressBar,

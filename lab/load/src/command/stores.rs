@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use synod_rig::Program;
 
 use super::compare::machine;
-use crate::cluster::Contender;
+use crate::cluster::this_synod;
 use crate::stores::{Load, Store};
 
 #[derive(Args)]
@@ -52,9 +53,9 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
     ensure!((1..=1 << 20).contains(&options.value_bytes), "--value-bytes must be 1 to 1048576");
     ensure!((0.1..=3600.0).contains(&options.seconds), "--seconds must be 0.1 to 3600");
     ensure!((1..=100).contains(&options.rounds), "--rounds must be 1 to 100");
-    let mut stores = vec![Store::Etcd(Contender::synod()?)];
+    let mut stores = vec![Store::Etcd(this_synod()?)];
     for program in &options.etcd {
-        stores.push(Store::Etcd(Contender::etcd(program)?));
+        stores.push(Store::Etcd(Program::etcd(program)?));
     }
     stores.extend(options.zookeeper.clone().map(Store::ZooKeeper));
     stores.extend(options.nats.clone().map(Store::Nats));

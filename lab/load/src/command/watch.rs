@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Args;
-use synod_ctl::target::Target;
 
-use super::flags::{Common, addresses};
+use super::flags::Common;
 use super::monitor::Monitor;
+use super::setting::Setting;
 use crate::report::WatchReport;
 use crate::watch::{self, Puts, WatchPlan};
 
@@ -27,10 +27,10 @@ pub(super) struct Options {
     value_bytes: usize,
 }
 
-pub(super) async fn run(cluster: &Target, options: &Options) -> Result<ExitCode> {
+pub(super) async fn run(setting: &Setting<'_>, options: &Options) -> Result<ExitCode> {
     let common = &options.common;
     let plan = WatchPlan {
-        endpoints: addresses(cluster)?,
+        endpoints: (setting.endpoints)()?,
         watchers: options.watchers,
         connections: common.connections,
         puts: Puts { after: common.after()?, rate: options.rate, value_bytes: options.value_bytes },

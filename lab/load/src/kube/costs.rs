@@ -6,10 +6,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use synod_rig::usage::{anonymous_bytes, written_bytes};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, QUOTED_LINES};
 use crate::compact::revision;
-use crate::process::{anonymous_bytes, written_bytes};
 
 /// How long a member may take to restart.
 const RESTART_MAX: Duration = Duration::from_secs(600);
@@ -55,15 +55,19 @@ pub(super) fn disk_bytes(directory: &Path) -> u64 {
 }
 
 /// Kills and restarts a member: a follower if there is one, so that no election is measured.
-pub(super) async fn restart(cluster: &mut Cluster) -> Result<(Duration, u64)> {
+pub(super) async fn restart(cluster: &Cluster) -> Result<(Duration, u64)> {
     let endpoints = cluster.endpoints();
     let at = (cluster.leader().await.unwrap_or(0) + 1) % endpoints.len();
-    cluster.kill(at);
+    let member = cluster.rig.member(at);
+    member.kill();
     let started = Instant::now();
-    cluster.start_member(at)?;
+    member.start()?;
     while let Err(error) = revision(endpoints[at], "0").await {
-        if started.elapsed() > RESTART_MAX || cluster.has_exited(at) {
-            bail!("member {at} did not restart ({error:#}); its log ends:\n{}", cluster.log_tail(at));
+        if started.elapsed() > RESTART_MAX || member.take_exit().is_some() {
+            bail!(
+                "member {at} did not restart ({error:#}); its log ends:\n{}",
+                member.log_tail(QUOTED_LINES)
+            );
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

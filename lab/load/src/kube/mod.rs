@@ -20,6 +20,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_rig::usage::usage;
 use tokio::task::unconstrained;
 
 use self::costs::Costs;
@@ -28,11 +29,10 @@ use self::objects::Objects;
 pub use self::report::Report;
 use self::watcher::{Events, Watcher};
 use self::writer::{Resource, Writer, Writes};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, QUOTED_LINES};
 use crate::compact::revision;
 use crate::connect::call;
 use crate::experiments::settle;
-use crate::process::usage;
 use crate::units::short;
 
 /// The length of a node's lease object.
@@ -136,16 +136,16 @@ struct Clock {
 ///
 /// # Errors
 /// If the plan is invalid, or the objects or watches cannot be created. Later failures are part of the report.
-pub async fn run(plan: &Plan, cluster: Option<&mut Cluster>, say: impl Fn(&str)) -> Result<Report> {
+pub async fn run(plan: &Plan, cluster: Option<&Cluster>, say: impl Fn(&str)) -> Result<Report> {
     plan.check()?;
     ensure!(!plan.endpoints.is_empty(), "no endpoint is given");
-    let pids = cluster.as_ref().map(|cluster| cluster.pids()).unwrap_or_default();
+    let pids = cluster.map(Cluster::pids).unwrap_or_default();
     let mut costs = Costs::default();
     let started = Instant::now();
     let resources = create(plan, &pids, &mut costs.anonymous_creating, &say).await?;
     let creating = started.elapsed();
     say(&format!("created {} pods and {} leases in {}", plan.pods, plan.nodes, short(creating)));
-    if let Some(cluster) = &cluster {
+    if let Some(cluster) = cluster {
         settle(cluster).await?;
     }
     let first = revision(plan.endpoints[0], &plan.prefix).await?;
@@ -154,7 +154,7 @@ pub async fn run(plan: &Plan, cluster: Option<&mut Cluster>, say: impl Fn(&str))
         watchers.push(Watcher::open(*endpoint, &plan.prefix, first).await?);
     }
     let writer = Writer::new(resources, &plan.endpoints, first).await?;
-    let before = cluster.as_deref().map(costs::counters).transpose()?;
+    let before = cluster.map(costs::counters).transpose()?;
     let own_cpu = || usage(&[std::process::id()]).ok().map(|used| used.cpu);
     let own_before = own_cpu();
     let sample = || costs::sample(&pids, &mut costs.anonymous);
@@ -165,9 +165,10 @@ pub async fn run(plan: &Plan, cluster: Option<&mut Cluster>, say: impl Fn(&str))
     };
     let after = costs::counters(cluster)?;
     (costs.cpu, costs.written) = (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));
-    costs.disk = (0..pids.len()).map(|at| costs::disk_bytes(&cluster.data_directory(at))).collect();
-    if let Some(at) = (0..pids.len()).find(|at| cluster.has_exited(*at)) {
-        load.failure = Some(format!("member {at} has exited; its log ends:\n{}", cluster.log_tail(at)));
+    costs.disk = (0..pids.len()).map(|at| costs::disk_bytes(&cluster.rig.member(at).data)).collect();
+    if let Some(at) = (0..pids.len()).find(|at| cluster.rig.member(*at).take_exit().is_some()) {
+        let log = cluster.rig.member(at).log_tail(QUOTED_LINES);
+        load.failure = Some(format!("member {at} has exited; its log ends:\n{log}"));
     } else {
         say("restarting a member");
         match costs::restart(cluster).await {

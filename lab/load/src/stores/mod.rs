@@ -18,11 +18,12 @@ use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_client::Client;
 use synod_core::Rng;
+use synod_rig::usage::usage;
+use synod_rig::{Program, Tls};
 
-use crate::cluster::{Cluster, Contender};
+use crate::cluster::Cluster;
 use crate::connect::with_deadline;
 use crate::measure::Meter;
-use crate::process::usage;
 use servers::Servers;
 
 /// How many keys are written and read.
@@ -36,7 +37,7 @@ const WARM_UP: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub enum Store {
     /// Synod or etcd.
-    Etcd(Contender),
+    Etcd(Program),
     /// The program `redis-server`.
     Redis(PathBuf),
     /// The program `nats-server`.
@@ -82,7 +83,9 @@ impl Store {
         directory: &Path,
     ) -> Result<[Load; 2]> {
         let running = match self {
-            Store::Etcd(contender) => Running::Etcd(Cluster::start(contender, 3, directory).await?),
+            Store::Etcd(contender) => {
+                Running::Etcd(Cluster::start(contender, 3, directory, Tls::None).await?)
+            }
             Store::Redis(program) => Running::Other(redis::start(program, directory).await?),
             Store::Nats(program) => Running::Other(nats::start(program, directory).await?),
             Store::ZooKeeper(jars) => Running::Other(zookeeper::start(jars, directory).await?),

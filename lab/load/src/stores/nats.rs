@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use super::servers::{Servers, connect, free_ports, loopback, printed_version};
+use super::servers::{Servers, connect, loopback, printed_version};
 
 pub(super) const PROMISE: &str =
     "put: on the disks of a majority; get: the state of the bucket's leader, which may have been replaced";
@@ -26,7 +26,7 @@ pub(super) fn version(program: &Path) -> Result<String> {
 
 pub(super) async fn start(program: &Path, directory: &Path) -> Result<Servers> {
     let mut servers = Servers::new(directory)?;
-    let ports = free_ports::<6>()?;
+    let ports = servers.reserve_ports::<6>()?;
     let (clients, routes) = ports.split_at(3);
     let all: Vec<String> = routes.iter().map(|port| format!("nats://127.0.0.1:{port}")).collect();
     for (member, (client, route)) in clients.iter().zip(routes).enumerate() {

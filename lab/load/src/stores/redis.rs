@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use super::servers::{Servers, connect, free_ports, loopback, printed_version};
+use super::servers::{Servers, connect, loopback, printed_version};
 
 pub(super) const PROMISE: &str = "put: on the primary's disk and in a replica's memory (WAIT 1), lost in some failovers; get: the primary's state";
 
@@ -20,7 +20,7 @@ pub(super) fn version(program: &Path) -> Result<String> {
 
 pub(super) async fn start(program: &Path, directory: &Path) -> Result<Servers> {
     let mut servers = Servers::new(directory)?;
-    let ports = free_ports::<3>()?;
+    let ports = servers.reserve_ports::<3>()?;
     for (member, port) in ports.into_iter().enumerate() {
         let mut command = Command::new(program);
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir", &servers.own(member)?]);

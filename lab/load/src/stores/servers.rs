@@ -1,16 +1,18 @@
 //! The processes of a store other than Synod and etcd.
 
-use std::fs::File;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use synod_rig::{Port, Process, log_tail};
 use tempfile::TempDir;
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+
+use crate::cluster::{QUOTED_LINES, create_directory};
 
 /// How long a store may take to serve.
 const START_MAX: Duration = Duration::from_secs(60);
@@ -21,30 +23,18 @@ const ANSWER_MAX: Duration = Duration::from_secs(3);
 pub(super) struct Servers {
     /// Where clients connect.
     pub(super) endpoints: Vec<SocketAddr>,
-    children: Vec<Child>,
+    children: Vec<Process>,
+    ports: Vec<Port>,
     directory: TempDir,
-}
-
-impl Drop for Servers {
-    fn drop(&mut self) {
-        for child in &mut self.children {
-            // It may have ended already.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
 }
 
 impl Servers {
     /// None yet, with a new directory below `directory`.
     pub(super) fn new(directory: &Path) -> Result<Servers> {
-        std::fs::create_dir_all(directory)
-            .with_context(|| format!("cannot create {}", directory.display()))?;
-        rustix::fs::sync();
-        let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(directory)?;
+        let directory = create_directory(directory)?;
         let directory_path = directory.path().canonicalize()?;
         (0..3).try_for_each(|member| std::fs::create_dir(directory_path.join(format!("m{member}"))))?;
-        Ok(Servers { endpoints: Vec::new(), children: Vec::new(), directory })
+        Ok(Servers { endpoints: Vec::new(), children: Vec::new(), ports: Vec::new(), directory })
     }
 
     /// A member's own directory, as an absolute path.
@@ -53,17 +43,27 @@ impl Servers {
         Ok(directory.to_str().context("the directory's name is not UTF-8")?.to_owned())
     }
 
+    /// Free ports on loopback, which stay reserved for the members.
+    pub(super) fn reserve_ports<const N: usize>(&mut self) -> Result<[u16; N]> {
+        let mut numbers = [0; N];
+        for number in &mut numbers {
+            let port = Port::reserve()?;
+            *number = port.number();
+            self.ports.push(port);
+        }
+        Ok(numbers)
+    }
+
     /// Starts a member, whose output goes into its directory.
     pub(super) fn start(&mut self, command: &mut Command) -> Result<()> {
-        let log = File::create(self.directory.path().join(format!("{}.log", self.children.len())))?;
-        let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn();
-        self.children.push(child.with_context(|| format!("cannot run {:?}", command.get_program()))?);
+        let log = self.directory.path().join(format!("{}.log", self.children.len()));
+        self.children.push(Process::spawn_logged(command, &log)?);
         Ok(())
     }
 
     /// The process ids.
     pub(super) fn pids(&self) -> Vec<u32> {
-        self.children.iter().map(Child::id).collect()
+        self.children.iter().map(Process::id).collect()
     }
 
     /// Repeats `attempt` until it succeeds.
@@ -74,29 +74,18 @@ impl Servers {
             Err(_) => bail!("no answer within {ANSWER_MAX:?}"),
         };
         while let Err(error) = once().await {
-            let ended = self.children.iter_mut().position(|child| !matches!(child.try_wait(), Ok(None)));
+            let ended = self.children.iter_mut().position(|child| child.exit_status().is_some());
             if ended.is_some() || Instant::now() > deadline {
                 let path = self.directory.path().join(format!("{}.log", ended.unwrap_or(0)));
-                let log = std::fs::read_to_string(path).unwrap_or_default();
-                let tail: Vec<&str> = log.lines().rev().take(5).collect();
-                let tail: Vec<&str> = tail.into_iter().rev().collect();
-                bail!("the server is not ready ({error:#}); its log ends:\n{}", tail.join("\n"));
+                bail!(
+                    "the server is not ready ({error:#}); its log ends:\n{}",
+                    log_tail(&path, QUOTED_LINES)
+                );
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         Ok(())
     }
-}
-
-/// Ports of loopback that are free now.
-pub(super) fn free_ports<const N: usize>() -> Result<[u16; N]> {
-    let held: Vec<TcpListener> =
-        (0..N).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
-    let mut ports = [0; N];
-    for (port, listener) in ports.iter_mut().zip(&held) {
-        *port = listener.local_addr()?.port();
-    }
-    Ok(ports)
 }
 
 /// A connection that sends every request at once.

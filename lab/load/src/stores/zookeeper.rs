@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use super::servers::{Servers, connect, free_ports, loopback};
+use super::servers::{Servers, connect, loopback};
 
 pub(super) const PROMISE: &str =
     "put: on the disks of a majority; get: after `sync`, which a replaced leader may still answer";
@@ -36,7 +36,7 @@ pub(super) fn version(jars: &Path) -> Result<String> {
 
 pub(super) async fn start(jars: &Path, directory: &Path) -> Result<Servers> {
     let mut servers = Servers::new(directory)?;
-    let ports = free_ports::<9>()?;
+    let ports = servers.reserve_ports::<9>()?;
     let ensemble: String = (0..3)
         .map(|member| {
             format!("server.{}=127.0.0.1:{}:{}\n", member + 1, ports[3 + member], ports[6 + member])
