@@ -197,6 +197,12 @@ impl<P: Protocol> Output<P> {
         self.messages.push(Outbound { to, message, condition: SendCondition::LowPriority });
     }
 
+    /// The name of [`Output::send_low_priority`] in 0.2.
+    #[doc(hidden)]
+    pub fn send_at_leisure(&mut self, to: NodeId, message: P::Message) {
+        self.send_low_priority(to, message);
+    }
+
     /// Sends this replica's newest saved snapshot, then the message.
     ///
     /// While a transfer to `to` is in progress, further ones are dropped. A failed transfer comes back as
@@ -274,6 +280,12 @@ impl<P: Protocol> Output<P> {
     /// that would have shown it.
     pub fn report_unknown(&mut self, batch: Batch) {
         self.answers.push(Answer::Unknown { batch });
+    }
+
+    /// The name of [`Output::report_unknown`] in 0.2.
+    #[doc(hidden)]
+    pub fn lose_sight_of(&mut self, batch: Batch) {
+        self.report_unknown(batch);
     }
 
     /// Refuses a reconfiguration or a transfer of leadership.

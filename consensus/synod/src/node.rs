@@ -192,7 +192,7 @@ impl<S: StateMachine> Node<S> {
     #[must_use]
     pub fn status(&self) -> Status {
         let engine = &self.0.engine;
-        let (standing, members) = (engine.standing(), engine.members());
+        let (status, members) = (engine.status(), engine.members());
         let member = |id: NodeId| Member {
             id: id.0,
             address: engine.addresses(id).first().map(|address| address.authority()).unwrap_or_default(),
@@ -200,9 +200,9 @@ impl<S: StateMachine> Node<S> {
         };
         Status {
             id: self.0.config.id,
-            leader: standing.leader.map(|leader| leader.0),
-            term: standing.term,
-            applied: standing.applied,
+            leader: status.leader.map(|leader| leader.0),
+            term: status.term,
+            applied: status.applied,
             members: members.all().map(member).collect(),
         }
     }

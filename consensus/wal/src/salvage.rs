@@ -35,7 +35,7 @@ pub struct FoundBatch {
 }
 
 /// What can be read of one segment.
-struct Remains {
+struct SalvagedSegment {
     number: u64,
     header: Option<Header>,
     batches: Vec<FoundBatch>,
@@ -116,8 +116,9 @@ fn salvage(
     let snapshot = named.or(note.as_ref().map(|note| note.snapshot)).filter(|at| *at > Index::ZERO);
 
     let from = note.as_ref().map(|_| noted.sequence).or(base.map(|base| base.first));
-    let continuing: Vec<Bytes> =
-        from.into_iter().flat_map(|from| from..).map_while(|sequence| records.remove(&sequence)).collect();
+    // A damaged header may begin at any number, and an open range would overflow at the highest.
+    let sequences = from.into_iter().flat_map(|from| from..=u64::MAX);
+    let continuing: Vec<Bytes> = sequences.map_while(|sequence| records.remove(&sequence)).collect();
     let is_complete = is_end_certain && from.is_some_and(|from| from + continuing.len() as u64 == end)
         || Mutant::SalvageIgnoresLostEnd.is_on();
     let outline = note.map(|note| note.outline).unwrap_or_default();
@@ -143,7 +144,7 @@ fn salvage(
 }
 
 /// The segments from the newest one with a checkpoint on.
-fn read_live(disk: &dyn Disk, identity: Identity, numbers: &[u64]) -> Result<Vec<Remains>, LogError> {
+fn read_live(disk: &dyn Disk, identity: Identity, numbers: &[u64]) -> Result<Vec<SalvagedSegment>, LogError> {
     let mut live = Vec::new();
     for &number in numbers.iter().rev() {
         let name = names::segment(number);
@@ -177,7 +178,7 @@ fn read_readable(file: &dyn DiskFile) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn scan(bytes: &[u8], identity: Identity, number: u64) -> Remains {
+fn scan(bytes: &[u8], identity: Identity, number: u64) -> SalvagedSegment {
     let header = bytes.first_chunk().and_then(|head| Header::decode(head).ok());
     let header = header.filter(|header| (header.identity, header.number) == (identity, number));
     let salt = Header { identity, number, first: 0, capacity: 0, checkpoint: None }.salt();
@@ -202,7 +203,7 @@ fn scan(bytes: &[u8], identity: Identity, number: u64) -> Remains {
     };
     let has_room =
         header.is_some_and(|it| bytes.len() as u64 >= it.capacity) || bytes.len() - data_end >= PAGE_BYTES;
-    Remains {
+    SalvagedSegment {
         number,
         header,
         data_end,

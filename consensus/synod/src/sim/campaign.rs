@@ -9,7 +9,7 @@ use synod_sim::family::Family;
 use synod_sim::faults::{FaultKind, FaultSet};
 use synod_sim::oracle::Violation;
 use synod_sim::swarm::{self, RunOptions};
-use synod_sim::trace::{Filter, Happening, Recorder, What};
+use synod_sim::trace::{Filter, Recorder, TraceEvent, TraceKind};
 use synod_sim::world::Outcome;
 use synod_sim::{diagram, seed, shrink};
 
@@ -105,7 +105,7 @@ fn investigate<F: Family, S: Testable>(
         // It depends on more than the seed. Up to the failure, the original run still has the same faults.
         _ => {
             let mut events = record(options).happenings;
-            events.retain(|event| event.at <= found.at && !matches!(event.what, What::Violated(_)));
+            events.retain(|event| event.at <= found.at && !matches!(event.what, TraceKind::Violated(_)));
             (options, found, events)
         }
     };
@@ -126,11 +126,11 @@ fn investigate<F: Family, S: Testable>(
 }
 
 /// One line for each fault of a run.
-fn faults(events: &[Happening]) -> Vec<String> {
-    let is_fault = |event: &&Happening| {
-        matches!(event.what, What::Injected { .. } | What::Fault(_) | What::Mended { .. })
+fn faults(events: &[TraceEvent]) -> Vec<String> {
+    let is_fault = |event: &&TraceEvent| {
+        matches!(event.what, TraceKind::Injected { .. } | TraceKind::Fault(_) | TraceKind::Mended { .. })
     };
-    let line = |event: &Happening| {
+    let line = |event: &TraceEvent| {
         let node = event.node.map(|node| format!("{node:?} ")).unwrap_or_default();
         format!("{:?} {node}{}", event.at, event.what.text())
     };
@@ -142,7 +142,7 @@ fn faults(events: &[Happening]) -> Vec<String> {
     lines
 }
 
-fn write_page<F: Family>(seed: u64, violation: &Violation, events: &[Happening]) -> io::Result<PathBuf> {
+fn write_page<F: Family>(seed: u64, violation: &Violation, events: &[TraceEvent]) -> io::Result<PathBuf> {
     // Cargo's test runner names each thread after its test.
     let test = thread::current().name().filter(|name| *name != "main").unwrap_or_default().to_owned();
     let command = format!("{SEED_VARIABLE}={seed} cargo test {test}");
