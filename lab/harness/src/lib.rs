@@ -1,6 +1,6 @@
 //! `synod test`: runs real processes under faults, and checks what their clients saw.
 //!
-//! A [`Subject`] is something that can be tested. It executes one [`Trial`](campaign::Trial) and
+//! A [`Subject`] is something that can be tested. It executes one [`Trial`](subject::Trial) and
 //! returns an [`Outcome`](outcome::Outcome). Everything around that is shared:
 //!
 //! | module | contents |
@@ -19,13 +19,16 @@ pub mod campaign;
 pub mod cluster;
 pub mod events;
 pub mod judge;
+mod message;
 mod nodes;
 pub mod outcome;
 mod page;
+mod parse;
 mod report;
 pub mod schedule;
 mod shrink;
 mod store;
+pub mod subject;
 mod workloads;
 
 use std::process::ExitCode;
@@ -33,7 +36,7 @@ use std::process::ExitCode;
 #[doc(hidden)]
 pub use nodes::fuzzing;
 
-use campaign::Subject;
+use subject::Subject;
 
 /// Test a distributed program, in any language, under faults
 #[derive(clap::Args, Debug)]

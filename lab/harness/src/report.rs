@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
-use crate::campaign::Trial;
 use crate::outcome::{InjectedFault, Outcome, Validity};
+use crate::subject::Trial;
 
 /// The most faults that `synod test` lists in the terminal. `results.json` has all.
 const LISTED_FAULTS_MAX: usize = 20;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use synod_core::{NodeId, Rng};
 pub use synod_sim::partition::Shape;
 
-use crate::args::seconds;
+use crate::parse::seconds;
 
 /// The most faults of one kind in a drawn schedule of `synod test`.
 const FAULTS_PER_KIND_MAX: usize = 500;

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use crate::campaign::Trial;
 use crate::schedule::Schedule;
+use crate::subject::Trial;
 
 /// The most runs that `synod test --shrink` proposes for one failure.
 const SHRINK_RUNS_MAX: usize = 200;

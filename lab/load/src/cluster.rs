@@ -15,7 +15,7 @@ use synod_rig::{Environment, Program, Tls, WAIT_MAX};
 use tempfile::TempDir;
 
 use crate::connect::call;
-use crate::wire::DEADLINE;
+use crate::plan::DEADLINE;
 
 /// How the name of another build of Synod begins.
 pub(crate) const OTHER_BUILD: &str = "other: ";

@@ -9,7 +9,7 @@ use synod_api::Method;
 use synod_client::Client;
 
 use crate::connection::Connection;
-use crate::wire::DEADLINE;
+use crate::plan::DEADLINE;
 
 /// The metadata that gives each call of a [`Client`] a deadline.
 pub(crate) fn with_deadline() -> Vec<(String, String)> {

@@ -5,7 +5,8 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::wire::DEADLINE;
+/// The deadline of calls, unless another is set: the default timeout of Kubernetes' API server.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The kind of requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,10 +12,8 @@ use hashbrown::HashMap;
 use synod_http2::frame::{self, HEAD, Head, PAYLOAD_MAX, PREFACE, WINDOW, WINDOW_MAX, flag, kind, setting};
 use synod_http2::hpack::{Decoder, TABLE_SIZE, place, put_indexed, put_literal, put_remembered};
 
+use crate::plan::DEADLINE;
 use crate::workload::Ask;
-
-/// The deadline of calls, unless another is set: the default timeout of Kubernetes' API server.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The highest stream id.
 const STREAM_LAST: u32 = (1 << 31) - 1;

@@ -2,6 +2,7 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `settings` | the flags, resolved |
 //! | `program`, `members` | the executable, and its cluster in [`synod_rig`] |
 //! | `nemesis`, `membership` | the faults |
 //! | `registers`, `watches`, `leases`, `locks` | the workloads |
@@ -20,27 +21,21 @@ mod registers;
 mod requests;
 mod run;
 mod session;
+mod settings;
 mod verdict;
 mod watches;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
-use synod_rig::Program;
+use anyhow::Result;
 
 use self::members::node_name;
-use self::program::identify;
-use crate::args::{Common, Concurrency, Nemesis};
-use crate::campaign::{Subject, Trial};
+pub(crate) use self::settings::ClusterTest;
+use crate::args::Nemesis;
 use crate::outcome::Outcome;
 use crate::schedule::{FaultKind, Schedule};
-
-/// The most members in a run of `synod test --cluster`.
-const CLUSTER_MEMBERS_MAX: usize = 15;
-
-/// The most register clients in a run of `synod test --cluster`; each is a thread.
-const CLUSTER_CLIENTS_MAX: usize = 200;
+use crate::subject::{Subject, Trial};
 
 /// The flags of a test of real members.
 #[derive(clap::Args, Clone, Debug)]
@@ -50,75 +45,6 @@ pub struct Args {
     /// --concurrency 3n, --nemesis all, --nemesis-interval at most 2.5, and the workloads register,watch,lease,lock together
     #[arg(long, value_name = "PROGRAM", help_heading = "Real clusters")]
     pub cluster: Option<PathBuf>,
-}
-
-/// What clients do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Workload {
-    Register,
-    Watch,
-    Lease,
-    Lock,
-}
-
-impl Workload {
-    const ALL: [Workload; 4] = [Workload::Register, Workload::Watch, Workload::Lease, Workload::Lock];
-
-    fn name(self) -> &'static str {
-        ["register", "watch", "lease", "lock"][self as usize]
-    }
-
-    /// Parses names separated by commas.
-    fn parse_list(text: &str) -> Result<Vec<Workload>> {
-        let parse = |name: &str| {
-            let found = Workload::ALL.into_iter().find(|workload| workload.name() == name);
-            let known = Workload::ALL.map(Workload::name).join(", ");
-            found
-                .ok_or_else(|| anyhow!("unknown workload `{name}` for --cluster; use one or more of {known}"))
-        };
-        let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
-        let mut workloads = names.map(parse).collect::<Result<Vec<_>>>()?;
-        workloads.sort_unstable();
-        workloads.dedup();
-        Ok(workloads)
-    }
-}
-
-/// A test of real members.
-pub(crate) struct ClusterTest {
-    program: Program,
-    members: usize,
-    /// The workloads that the user has named; if none, all that the cluster supports.
-    workloads: Vec<Workload>,
-    /// The number of register clients.
-    clients: usize,
-    /// The average time between the requests of one of them.
-    interval: Duration,
-}
-
-impl ClusterTest {
-    /// `workloads` are names separated by commas, and `flags` are passed to the members.
-    pub(crate) fn new(
-        path: &Path,
-        workloads: &str,
-        flags: &[String],
-        common: &Common,
-    ) -> Result<ClusterTest> {
-        let (workloads, program) = (Workload::parse_list(workloads)?, identify(path, flags)?);
-        // PBFT needs 3f + 1 members.
-        let members = common.node_count.unwrap_or(if program.needs_keys { 4 } else { 3 });
-        ensure!(
-            members <= CLUSTER_MEMBERS_MAX,
-            "--node-count {members}: the limit with --cluster is {CLUSTER_MEMBERS_MAX}"
-        );
-        let clients = common.concurrency.unwrap_or(Concurrency::PerNode(3)).clients(members)?;
-        ensure!(
-            clients <= CLUSTER_CLIENTS_MAX,
-            "--concurrency gives {clients} clients; the limit with --cluster is {CLUSTER_CLIENTS_MAX}"
-        );
-        let seconds = (clients as f64 / common.rate.unwrap_or(300.0)).abs().min(1e6);
-        Ok(ClusterTest { program, members, workloads, clients, interval: Duration::from_secs_f64(seconds) })
-    }
 }
 
 impl Subject for ClusterTest {

@@ -15,10 +15,11 @@ use super::members::{Cluster, Crash};
 use super::nemesis::Nemesis;
 use super::requests::{get, list, put, revision, text};
 use super::session::{Load, Session};
-use super::{ClusterTest, Workload, leases, locks, membership, registers, verdict, watches};
-use crate::campaign::{Subject, Trial};
+use super::settings::{ClusterTest, Workload};
+use super::{leases, locks, membership, registers, verdict, watches};
 use crate::events::Kind;
 use crate::outcome::{Outcome, Validity, Verdict};
+use crate::subject::{Subject, Trial};
 
 /// How long `synod test --cluster` waits for new members to serve, and for each step of the recovery after the faults.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);

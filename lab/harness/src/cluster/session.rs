@@ -10,11 +10,11 @@ use serde_json::Value;
 use synod_api::Method;
 use synod_core::Rng;
 
-use super::Workload;
 use super::client::{Client, Failure};
 use super::history::{History, Outcome};
 use super::members::Cluster;
 use super::requests::Request;
+use super::settings::Workload;
 use crate::outcome::{Validity, Verdict};
 
 /// How long a client waits for a response before it tries another member.

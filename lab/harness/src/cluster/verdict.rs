@@ -10,7 +10,7 @@ use synod_check::verdict::{Level, Verdict as Finding};
 use synod_check::watch;
 
 use super::history::Totals;
-use super::{ClusterTest, Workload};
+use super::settings::{ClusterTest, Workload};
 use crate::judge;
 use crate::outcome::{Figure, Validity, Verdict, counted};
 

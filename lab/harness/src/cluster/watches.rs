@@ -11,10 +11,10 @@ use synod_api::etcdserverpb::watch_request::RequestUnion;
 use synod_api::mvccpb::event::EventType;
 use synod_api::{Method, etcdserverpb as pb, mvccpb};
 
-use super::Workload;
 use super::history::nanos;
 use super::requests::{describe_pair, revision, text};
 use super::session::Session;
+use super::settings::Workload;
 
 /// All keys of the workloads lie in this range.
 const RANGE: [&str; 2] = ["a", "z"];

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::args::{count, non_negative, positive_seconds, seconds};
+use crate::parse::{count, non_negative, positive_seconds, seconds};
 use crate::workloads::{ConsistencyModel, Topology};
 
 #[derive(clap::Args, Clone, Debug)]

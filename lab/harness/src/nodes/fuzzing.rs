@@ -2,7 +2,7 @@
 
 use serde::de::IgnoredAny;
 
-use super::message;
+use crate::message;
 
 /// Only JSON is accepted, and the body is one value.
 pub fn line(bytes: &[u8]) {

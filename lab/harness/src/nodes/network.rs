@@ -1,20 +1,14 @@
-//! Addresses, the messages that are delayed, and the count of all traffic.
+//! The messages that are delayed, and the count of all traffic.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use synod_core::Rng;
 
+use super::address::{Address, SERVICES};
 use super::args::Distribution;
-use super::{Program, message, services};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Address {
-    Node(usize),
-    Client(u64),
-    /// A position in [`services::NAMES`].
-    Service(usize),
-}
+use super::program::Program;
+use crate::message;
 
 /// A message without its body.
 #[derive(Clone, Copy, Debug)]
@@ -58,8 +52,7 @@ impl Network {
     pub(super) fn new(program: &Program, rng: Rng) -> Network {
         let nodes =
             program.nodes.iter().enumerate().map(|(number, name)| (name.clone(), Address::Node(number)));
-        let services =
-            (0..).zip(services::NAMES).map(|(number, name)| (name.to_owned(), Address::Service(number)));
+        let services = (0..).zip(SERVICES).map(|(number, name)| (name.to_owned(), Address::Service(number)));
         Network {
             addresses: nodes.chain(services).collect(),
             latency: program.args.latency.unwrap_or_default(),

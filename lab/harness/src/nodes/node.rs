@@ -12,7 +12,7 @@ use anyhow::{Context, anyhow};
 use mio::unix::pipe::{Receiver, Sender};
 use mio::{Interest, Registry, Token};
 
-use super::Program;
+use super::program::Program;
 use crate::events::excerpt;
 
 /// The longest line that a node of `synod test` may print.

@@ -8,18 +8,19 @@ use mio::{Events, Poll};
 use synod_core::Rng;
 use synod_rig::interrupted;
 
-use super::Program;
+use super::address::{Address, CLIENTS_ROW, SERVICES};
 use super::clients::Clients;
 use super::history::History;
-use super::message::{self, Message};
 use super::nemesis::Nemesis;
-use super::network::{Address, Envelope, Network};
+use super::network::{Envelope, Network};
 use super::node::{LINE_BYTES_MAX, Node, Stage};
-use super::services::{self, STORED_BYTES_MAX, Services};
-use crate::campaign::Trial;
+use super::program::Program;
+use super::services::{STORED_BYTES_MAX, Services};
 use crate::events::{EventLog, Kind, excerpt};
+use crate::message::{self, Message};
 use crate::outcome::Verdict;
 use crate::schedule::FaultKind;
+use crate::subject::Trial;
 use crate::workloads::Workload;
 
 /// How many bytes of undelivered messages `synod test` holds before it reports a flood.
@@ -30,9 +31,6 @@ const LOG_PIECE_BYTES: usize = 64 << 10;
 
 /// The interval at which timeouts, faults and exits are checked.
 const TICK: Duration = Duration::from_millis(10);
-
-/// All clients share one row of the page.
-pub(super) const CLIENTS_ROW: &str = "clients";
 
 /// Why a run ends early.
 pub(super) enum Stop {
@@ -366,7 +364,7 @@ impl<'a> Run<'a> {
     fn name(&self, address: Address) -> Name<'a> {
         match address {
             Address::Node(node) => Name::Fixed(&self.program.nodes[node]),
-            Address::Service(service) => Name::Fixed(services::NAMES[service]),
+            Address::Service(service) => Name::Fixed(SERVICES[service]),
             Address::Client(number) => Name::Client(number),
         }
     }
@@ -376,7 +374,7 @@ impl<'a> Run<'a> {
         let mut row = |address| match address {
             Address::Node(node) => node,
             Address::Client(_) => self.nodes.len(),
-            Address::Service(service) => self.events.row(services::NAMES[service]),
+            Address::Service(service) => self.events.row(SERVICES[service]),
         };
         let rows = (row(envelope.from), row(envelope.dest));
         let (label, body) = (message::label(body), &body[..body.floor_char_boundary(512)]);

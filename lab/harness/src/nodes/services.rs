@@ -6,10 +6,8 @@ use std::rc::Rc;
 use serde_json::{Value, json};
 use synod_core::Rng;
 
-use super::message::Object;
-use super::network::Address;
-
-pub(super) const NAMES: [&str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
+use super::address::{Address, SERVICES};
+use crate::message::Object;
 
 /// How many bytes the nodes of `synod test` may keep in its key-value services.
 pub(super) const STORED_BYTES_MAX: usize = 256 << 20;
@@ -167,7 +165,7 @@ impl Services {
         let Some(request) = Object::parse(body) else {
             return format!("{{{}}}", error(12, "the body must be an object"));
         };
-        let fields = self.answer(NAMES[service], caller, &request);
+        let fields = self.answer(SERVICES[service], caller, &request);
         match request.raw("msg_id") {
             Some(id) => format!(r#"{{{fields},"in_reply_to":{id}}}"#),
             None => format!("{{{fields}}}"),
@@ -221,7 +219,7 @@ mod tests {
     use super::*;
 
     fn call(services: &mut Services, service: &str, caller: usize, body: &str) -> Value {
-        let service = NAMES.iter().position(|name| *name == service).unwrap();
+        let service = SERVICES.iter().position(|name| *name == service).unwrap();
         serde_json::from_str(&services.call(service, Address::Node(caller), body)).unwrap()
     }
 

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use serde_json::{Value, json};
 use synod_core::Rng;
 
-use super::{KeyPool, Missing, Reply, Request, Workload};
+use super::keys::KeyPool;
+use super::workload::{Missing, Reply, Request, Workload};
 
 /// How many keys a final poll asks for, so that it does not time out.
 const FINAL_POLL_KEYS: usize = 8;

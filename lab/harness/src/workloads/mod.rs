@@ -8,13 +8,12 @@ mod set;
 mod simple;
 mod topology;
 mod transactions;
+mod workload;
 
 use std::fmt;
 use std::path::Path;
-use std::time::Duration;
 
 use clap::ValueEnum;
-use serde_json::Value;
 use synod_check::assessment::Requirement;
 use synod_check::formats::{Format, Keys, Reader};
 use synod_check::guarantees::Guarantee;
@@ -25,9 +24,9 @@ use synod_core::Rng;
 use self::keys::KeyPool;
 pub(crate) use self::models::ConsistencyModel;
 pub(crate) use self::topology::Topology;
+pub(crate) use self::workload::{Reply, Request, Workload};
 use crate::judge::{self, judge};
-use crate::nodes::message::Object;
-use crate::outcome::{Figure, Validity, Verdict};
+use crate::outcome::{Validity, Verdict};
 
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Name {
@@ -55,97 +54,6 @@ impl Name {
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
-    }
-}
-
-/// A request, and its invocation in the history.
-#[derive(Debug)]
-pub(crate) struct Request {
-    /// The message's `type`.
-    pub(crate) kind: &'static str,
-    /// The message's body; null for an operation that the client performs by itself.
-    pub(crate) body: Value,
-    /// The operation's name in the history; `None` if the checker has no use for it.
-    pub(crate) function: Option<&'static str>,
-    pub(crate) key: Option<u64>,
-    pub(crate) value: Value,
-    /// Its success is an acknowledgement that a fault can be aimed at.
-    pub(crate) is_update: bool,
-    pub(crate) is_final: bool,
-}
-
-impl Request {
-    /// A request with these fields that is not part of the history.
-    pub(crate) fn new(kind: &'static str, mut body: Value) -> Request {
-        body["type"] = kind.into();
-        Request {
-            kind,
-            body,
-            function: None,
-            key: None,
-            value: Value::Null,
-            is_update: false,
-            is_final: false,
-        }
-    }
-
-    /// An operation that changes nothing.
-    fn query(kind: &'static str, fields: Value) -> Request {
-        Request { function: Some(kind), ..Request::new(kind, fields) }
-    }
-
-    /// An operation that is invoked with `value` in the history.
-    fn update(kind: &'static str, fields: Value, value: Value) -> Request {
-        Request { value, is_update: true, ..Request::query(kind, fields) }
-    }
-}
-
-/// A successful reply.
-pub(crate) struct Reply<'a> {
-    pub(crate) body: &'a Object<'a>,
-    pub(crate) sent: Duration,
-    pub(crate) received: Duration,
-}
-
-/// What a malformed reply lacks, such as `an integer "offset"`.
-type Missing = &'static str;
-
-/// The clients' side of a workload. Clients are numbered; the first ones, one for each node, make the final reads.
-pub(crate) trait Workload {
-    /// The request that each node gets after `init`.
-    fn setup(&self, _nodes: &[String]) -> Option<Request> {
-        None
-    }
-
-    /// A client's next request during the load.
-    fn next(&mut self, client: usize) -> Request;
-
-    /// The value with which the operation completes in the history.
-    fn result(&mut self, client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing>;
-
-    /// A request that a client sends right after its last one.
-    fn follow_up(&mut self, _client: usize) -> Option<Request> {
-        None
-    }
-
-    /// A client continues under a new name, without its state.
-    fn forget(&mut self, _client: usize) {}
-
-    fn has_final_reads(&self) -> bool {
-        false
-    }
-
-    /// A client's next final read; `None` when it is done.
-    fn final_read(&mut self, _client: usize) -> Option<Request> {
-        None
-    }
-
-    fn figure(&self) -> Option<Figure> {
-        None
-    }
-
-    fn warning(&self) -> Option<String> {
-        None
     }
 }
 

@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use serde_json::{Value, json};
 use synod_core::Rng;
 
-use super::{KeyPool, Missing, Reply, Request, Workload};
+use super::keys::KeyPool;
+use super::workload::{Missing, Reply, Request, Workload};
 
 pub(super) struct Register {
     keys: KeyPool,

@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use synod_core::Rng;
 
 use super::simple::FinalReads;
-use super::{Missing, Reply, Request, Topology, Workload};
+use super::topology::Topology;
+use super::workload::{Missing, Reply, Request, Workload};
 use crate::outcome::{Figure, Latencies};
 
 #[derive(Clone, Default)]

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde_json::{Value, json};
 use synod_core::Rng;
 
-use super::{Missing, Reply, Request, Workload};
+use super::workload::{Missing, Reply, Request, Workload};
 
 /// A reply's field as a value for the history: a string or an integer as it is, anything else as its JSON text.
 fn scalar(reply: &Reply<'_>, field: &str) -> Option<Value> {

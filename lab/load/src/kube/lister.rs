@@ -11,7 +11,7 @@ use prost::Message;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 
-use super::{Clock, GRACE, Plan, prefix_end};
+use super::plan::{Clock, GRACE, Plan, prefix_end};
 use crate::compact::Compactions;
 use crate::connection::Connection;
 use crate::wire::{Received, Wants};

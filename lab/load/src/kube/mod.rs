@@ -6,131 +6,40 @@
 mod costs;
 mod lister;
 mod objects;
+mod plan;
 mod report;
 mod watcher;
 mod writer;
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
-use std::net::SocketAddr;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use bytes::Bytes;
-use synod_api::Method;
-use synod_api::etcdserverpb as pb;
 use synod_rig::usage::usage;
 use tokio::task::unconstrained;
 
 use self::costs::Costs;
 use self::lister::Lister;
 use self::objects::Objects;
+pub use self::plan::Plan;
+use self::plan::{Clock, GRACE};
+use self::report::Load;
 pub use self::report::Report;
 use self::watcher::{Events, Watcher};
-use self::writer::{Resource, Writer, Writes};
+use self::writer::{Resource, Writer};
 use crate::cluster::{Cluster, QUOTED_LINES};
 use crate::compact::revision;
-use crate::connect::call;
 use crate::experiments::settle;
 use crate::units::short;
 
 /// The length of a node's lease object.
 const LEASE_BYTES: usize = 500;
-/// A node renews its lease this often, in seconds.
-const LEASE_PERIOD: f64 = 10.0;
-/// How long responses are awaited after the end, and then events.
-const GRACE: Duration = Duration::from_secs(10);
 /// The interval of memory samples and of the check for the end.
 const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 /// The interval of progress messages.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
-
-/// The parameters of a run.
-#[derive(Clone, Debug)]
-pub struct Plan {
-    /// Updates, watchers and lists are spread over these; the objects are created at the first.
-    pub endpoints: Vec<SocketAddr>,
-    /// All keys begin with this; it ends with a slash.
-    pub prefix: String,
-    /// The number of nodes, each with a lease object.
-    pub nodes: u64,
-    /// The number of pods.
-    pub pods: u64,
-    /// The length of a pod.
-    pub pod_bytes: usize,
-    /// Updates of pods per second.
-    pub pod_rate: f64,
-    /// Watchers of all objects.
-    pub watchers: usize,
-    /// The duration of the updates.
-    pub duration: Duration,
-    /// How much longer they continue while a list is in progress.
-    pub overtime: Duration,
-    /// The interval of lists and compactions.
-    pub period: Duration,
-    /// Whether the store's history is compacted, including that of other keys.
-    pub compacts: bool,
-    /// Whether values are incompressible.
-    pub is_random: bool,
-    /// Whether consecutive updates go to unrelated pods, instead of one group after the other.
-    pub is_scattered: bool,
-}
-
-impl Plan {
-    /// Validates the plan.
-    ///
-    /// # Errors
-    /// One sentence about the first invalid parameter.
-    pub fn check(&self) -> Result<()> {
-        let Plan { nodes, pods, pod_bytes, pod_rate, watchers, .. } = *self;
-        ensure!(nodes <= 10_000_000, "{nodes} nodes: expected 0 to 10000000");
-        ensure!((1..=100_000_000).contains(&pods), "{pods} pods: expected 1 to 100000000");
-        ensure!((100..=1_000_000).contains(&pod_bytes), "pods of {pod_bytes} bytes: expected 100 to 1000000");
-        ensure!(
-            (0.1..=1e6).contains(&pod_rate),
-            "a rate of {pod_rate} per second is not between 0.1 and 1,000,000"
-        );
-        ensure!(watchers <= 100, "{watchers} watchers: expected 0 to 100");
-        ensure!(!self.duration.is_zero(), "the duration must be greater than 0");
-        ensure!(self.period >= Duration::from_millis(100), "the period must be at least 0.1 seconds");
-        Ok(())
-    }
-
-    fn pods_prefix(&self) -> String {
-        format!("{}pods/", self.prefix)
-    }
-
-    fn lease_rate(&self) -> f64 {
-        self.nodes as f64 / LEASE_PERIOD
-    }
-
-    /// Deletes the objects.
-    ///
-    /// # Errors
-    /// The server's message.
-    pub async fn delete_objects(&self) -> Result<()> {
-        let (key, range_end) = (self.prefix.clone().into(), prefix_end(&self.prefix));
-        let request = pb::DeleteRangeRequest { key, range_end, prev_kv: false };
-        call::<()>(self.endpoints[0], Method::DeleteRange, &request).await
-    }
-}
-
-/// The end of the range of keys under a prefix that ends with a slash.
-fn prefix_end(prefix: &str) -> Bytes {
-    format!("{}0", &prefix[..prefix.len() - 1]).into()
-}
-
-/// What the writer and the lister share.
-struct Clock {
-    begin: Instant,
-    /// No update is due after this. A list may postpone it.
-    end: Cell<Instant>,
-    /// When the latest list ended; in the future while it is in progress.
-    list_end: Cell<Option<Instant>>,
-    /// The pods that the list in progress has read.
-    listed: Cell<Option<u64>>,
-}
 
 /// Creates the objects and runs the load. With a `cluster`, its costs are measured too. `say` gets progress messages.
 ///
@@ -208,17 +117,6 @@ async fn create(
     }
     costs::sample(pids, peaks);
     Ok([pods, leases])
-}
-
-/// What the clients have measured.
-struct Load {
-    writes: Writes,
-    events: Events,
-    lister: Lister,
-    /// The pods that a list had read when the run ended.
-    unfinished_list: Option<u64>,
-    /// Why the run ended early, or the restart failed.
-    failure: Option<String>,
 }
 
 async fn load(

@@ -7,10 +7,24 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::costs::Costs;
-use super::{Load, Plan};
+use super::lister::Lister;
+use super::plan::Plan;
+use super::watcher::Events;
+use super::writer::Writes;
 use crate::measure::Meter;
 use crate::report::{latencies, percentiles};
 use crate::units::{each_second, micros, short};
+
+/// What the clients have measured.
+pub(super) struct Load {
+    pub(super) writes: Writes,
+    pub(super) events: Events,
+    pub(super) lister: Lister,
+    /// The pods that a list had read when the run ended.
+    pub(super) unfinished_list: Option<u64>,
+    /// Why the run ended early, or the restart failed.
+    pub(super) failure: Option<String>,
+}
 
 /// Below this share of the requested rate, the servers did not keep up.
 const KEPT_UP: f64 = 0.98;

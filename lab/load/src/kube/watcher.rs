@@ -11,9 +11,10 @@ use prost::Message;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 
-use super::prefix_end;
+use super::plan::prefix_end;
 use crate::connection::Connection;
-use crate::wire::{DEADLINE, Received, Wants};
+use crate::plan::DEADLINE;
+use crate::wire::{Received, Wants};
 use crate::workload::framed;
 
 /// A set of revisions, a bit for each.

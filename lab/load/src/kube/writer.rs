@@ -14,12 +14,13 @@ use synod_api::etcdserverpb::request_op::Request;
 use synod_api::etcdserverpb::response_op::Response;
 
 use super::objects::Objects;
+use super::plan::{Clock, GRACE};
 use super::watcher::Revisions;
-use super::{Clock, GRACE};
 use crate::connection::Connection;
 use crate::measure::Meter;
 use crate::pace::Alarm;
-use crate::wire::{DEADLINE, Received, Wants};
+use crate::plan::DEADLINE;
+use crate::wire::{Received, Wants};
 use crate::workload::{Ask, framed};
 
 /// Updates of one resource in flight. Further ones wait, and that counts as latency.

@@ -1,4 +1,4 @@
-//! Splits a message into its fields without building a tree.
+//! Splits a message of Maelstrom's protocol into its fields without building a tree.
 //!
 //! Routing needs only `src` and `dest`. The body stays text, which is fast and keeps integers of any length exact.
 
@@ -65,15 +65,15 @@ fn string(value: &str) -> Option<Cow<'_, str>> {
 
 /// A line that a node has printed.
 #[derive(Debug)]
-pub(super) struct Message<'a> {
-    pub(super) src: Cow<'a, str>,
-    pub(super) dest: Cow<'a, str>,
-    pub(super) body: &'a str,
+pub(crate) struct Message<'a> {
+    pub(crate) src: Cow<'a, str>,
+    pub(crate) dest: Cow<'a, str>,
+    pub(crate) body: &'a str,
 }
 
 impl<'a> Message<'a> {
     /// The error continues the sentence "n1 printed ".
-    pub(super) fn parse(line: &'a str) -> Result<Message<'a>, String> {
+    pub(crate) fn parse(line: &'a str) -> Result<Message<'a>, String> {
         let Some(object) = Object::parse(line) else {
             return Err(match serde_json::from_str::<IgnoredAny>(line) {
                 Ok(_) => "a line that is not a JSON object".to_owned(),
@@ -98,12 +98,12 @@ impl<'a> Message<'a> {
 }
 
 /// The 7 of `c7`.
-pub(super) fn client_number(name: &str) -> Option<u64> {
+pub(crate) fn client_number(name: &str) -> Option<u64> {
     name.strip_prefix('c').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?.parse().ok()
 }
 
 /// The `type` near the start of a body. It only labels arrows on the page, so a guess will do.
-pub(super) fn label(body: &str) -> &str {
+pub(crate) fn label(body: &str) -> &str {
     let start = &body[..body.floor_char_boundary(400)];
     start.split_once("\"type\"").and_then(|(_, rest)| rest.split('"').nth(1)).unwrap_or("message")
 }

@@ -1,0 +1,86 @@
+//! What a test of real members runs: the program, the workloads, and the numbers of members and clients.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
+use synod_rig::Program;
+
+use super::program::identify;
+use crate::args::{Common, Concurrency};
+
+/// The most members in a run of `synod test --cluster`.
+const CLUSTER_MEMBERS_MAX: usize = 15;
+
+/// The most register clients in a run of `synod test --cluster`; each is a thread.
+const CLUSTER_CLIENTS_MAX: usize = 200;
+
+/// What clients do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Workload {
+    Register,
+    Watch,
+    Lease,
+    Lock,
+}
+
+impl Workload {
+    pub(super) const ALL: [Workload; 4] =
+        [Workload::Register, Workload::Watch, Workload::Lease, Workload::Lock];
+
+    pub(super) fn name(self) -> &'static str {
+        ["register", "watch", "lease", "lock"][self as usize]
+    }
+
+    /// Parses names separated by commas.
+    pub(super) fn parse_list(text: &str) -> Result<Vec<Workload>> {
+        let parse = |name: &str| {
+            let found = Workload::ALL.into_iter().find(|workload| workload.name() == name);
+            let known = Workload::ALL.map(Workload::name).join(", ");
+            found
+                .ok_or_else(|| anyhow!("unknown workload `{name}` for --cluster; use one or more of {known}"))
+        };
+        let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
+        let mut workloads = names.map(parse).collect::<Result<Vec<_>>>()?;
+        workloads.sort_unstable();
+        workloads.dedup();
+        Ok(workloads)
+    }
+}
+
+/// A test of real members.
+pub(crate) struct ClusterTest {
+    pub(super) program: Program,
+    pub(super) members: usize,
+    /// The workloads that the user has named; if none, all that the cluster supports.
+    pub(super) workloads: Vec<Workload>,
+    /// The number of register clients.
+    pub(super) clients: usize,
+    /// The average time between the requests of one of them.
+    pub(super) interval: Duration,
+}
+
+impl ClusterTest {
+    /// `workloads` are names separated by commas, and `flags` are passed to the members.
+    pub(crate) fn new(
+        path: &Path,
+        workloads: &str,
+        flags: &[String],
+        common: &Common,
+    ) -> Result<ClusterTest> {
+        let (workloads, program) = (Workload::parse_list(workloads)?, identify(path, flags)?);
+        // PBFT needs 3f + 1 members.
+        let members = common.node_count.unwrap_or(if program.needs_keys { 4 } else { 3 });
+        ensure!(
+            members <= CLUSTER_MEMBERS_MAX,
+            "--node-count {members}: the limit with --cluster is {CLUSTER_MEMBERS_MAX}"
+        );
+        let clients = common.concurrency.unwrap_or(Concurrency::PerNode(3)).clients(members)?;
+        ensure!(
+            clients <= CLUSTER_CLIENTS_MAX,
+            "--concurrency gives {clients} clients; the limit with --cluster is {CLUSTER_CLIENTS_MAX}"
+        );
+        let seconds = (clients as f64 / common.rate.unwrap_or(300.0)).abs().min(1e6);
+        Ok(ClusterTest { program, members, workloads, clients, interval: Duration::from_secs_f64(seconds) })
+    }
+}

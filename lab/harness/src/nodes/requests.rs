@@ -1,0 +1,259 @@
+//! Sends the workload's requests for the clients, matches the replies, and times them out.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::address::Address;
+use super::clients::Pending;
+use super::history::Completion;
+use super::network::Envelope;
+use super::node::Stage;
+use super::run::{Run, Step};
+use crate::events::{Kind, excerpt};
+use crate::message::Object;
+use crate::workloads::{Reply, Request};
+
+/// The error codes that promise that the request had no effect.
+const DEFINITE_ERRORS: [i64; 9] = [1, 10, 11, 12, 14, 20, 21, 22, 30];
+
+/// How many messages to clients that answer no request make a node of `synod test` count as flooding.
+const STRAY_MESSAGES_MAX: u64 = 100_000;
+
+impl Run<'_> {
+    /// A client's name in the history: `c7@n2`.
+    fn process(&self, at: usize) -> String {
+        let client = &self.clients.all[at];
+        format!("c{}@{}", client.number, self.nodes[client.node].name)
+    }
+
+    pub(super) fn send_init(&mut self, node: usize) -> Step {
+        let fields = json!({"node_id": self.nodes[node].name, "node_ids": self.program.nodes});
+        self.request(node, Request::new("init", fields))
+    }
+
+    /// Sends an initialized node the workload's setup; without one it is ready.
+    pub(super) fn send_setup(&mut self, node: usize) -> Step {
+        match self.workload.setup(&self.program.nodes) {
+            Some(request) => return self.request(node, request),
+            None => self.set_ready(node),
+        }
+        Ok(())
+    }
+
+    fn set_ready(&mut self, node: usize) {
+        self.nodes[node].stage = Stage::Ready;
+        self.nodes[node].admit_peers();
+    }
+
+    /// Lets an idle client send a request.
+    pub(super) fn request(&mut self, at: usize, mut request: Request) -> Step {
+        let (now, process) = (self.now(), self.process(at));
+        let client = &mut self.clients.all[at];
+        let is_ready = self.nodes[client.node].stage == Stage::Ready;
+        if is_ready {
+            self.history.invoke(&process, &request, now)?;
+        }
+        let timeout = if is_ready { self.program.timeout } else { self.program.init_timeout };
+        client.last_msg_id += 1;
+        let body = request
+            .body
+            .as_object_mut()
+            .map(|fields| fields.insert("msg_id".into(), json!(client.last_msg_id)));
+        let body = body.map(|_| request.body.to_string());
+        let (from, to, value) =
+            (Address::Client(client.number), Address::Node(client.node), request.value.clone());
+        client.pending = Some(Pending { request, sent: now, deadline: now + timeout });
+        match body {
+            Some(body) => self.send(from, from, to, &body),
+            None => self.complete(at, Completion::Ok(value)),
+        }
+    }
+
+    /// Handles a message to a client.
+    pub(super) fn reply(&mut self, number: u64, envelope: &Envelope, body: &str) -> Step {
+        let reply = Object::parse(body);
+        let in_reply_to = reply.as_ref().and_then(|reply| reply.get::<u64>("in_reply_to"));
+        let at = self.clients.by_number.get(&number).copied();
+        let awaits = |at: &usize| {
+            self.clients.all[*at].pending.is_some() && Some(self.clients.all[*at].last_msg_id) == in_reply_to
+        };
+        let (Some(at), Some(reply)) = (at.filter(awaits), reply) else {
+            return self.stray(envelope, at.is_none() && in_reply_to.is_some(), body);
+        };
+        let node = self.clients.all[at].node;
+        let sender = if let Address::Node(sender) = envelope.from { sender } else { node };
+        self.nodes[node].unanswered = None;
+        let is_update =
+            self.clients.all[at].pending.as_ref().is_some_and(|pending| pending.request.is_update);
+        let completion = self.interpret(at, &reply).map_err(|problem| {
+            self.misbehaved(sender, "protocol", &format!("{problem}: {}", excerpt(body)))
+        })?;
+        if self.nodes[node].stage != Stage::Ready {
+            return self.advance_startup(node, &completion);
+        }
+        let acknowledges = is_update && matches!(completion, Completion::Ok(_));
+        self.complete(at, completion)?;
+        if acknowledges { self.acknowledged(sender) } else { Ok(()) }
+    }
+
+    /// A message that no client waits for. A late reply is normal, and shows that the node is alive.
+    fn stray(&mut self, envelope: &Envelope, is_late: bool, body: &str) -> Step {
+        let Address::Node(sender) = envelope.from else { return Ok(()) };
+        let node = &mut self.nodes[sender];
+        node.strays.0 += 1;
+        match is_late {
+            true => node.unanswered = None,
+            false => node.strays.1 = excerpt(body),
+        }
+        if node.strays.0 > STRAY_MESSAGES_MAX + 10 * self.history.operations {
+            let what = format!(
+                "floods the clients with {} messages that answer no request: {}",
+                node.strays.0,
+                excerpt(body)
+            );
+            return Err(self.misbehaved(sender, "flood", &what));
+        }
+        Ok(())
+    }
+
+    /// What a reply means. The error continues a sentence that starts with the node's name.
+    fn interpret(&mut self, at: usize, body: &Object<'_>) -> Result<Completion, String> {
+        let now = self.now();
+        let client = &self.clients.all[at];
+        let Some(Pending { request, sent, .. }) = &client.pending else {
+            return Err("answered twice".into());
+        };
+        let (asked, kind) = (request.kind, body.text("type").unwrap_or_default());
+        if kind == "error" {
+            let code = body
+                .get("code")
+                .ok_or(format!("answered {asked} with an error that has no integer \"code\""))?;
+            let text = body.text("text").map(|text| format!(" ({})", excerpt(&text))).unwrap_or_default();
+            let error = format!("error {code}{text}");
+            return Ok(match (asked, code) {
+                // For a register this is a result: it was never written.
+                ("read", 20) if request.key.is_some() => Completion::Ok(Value::Null),
+                ("cas", 20 | 22) => Completion::Mismatch(error),
+                _ if DEFINITE_ERRORS.contains(&code) => Completion::Failed(error),
+                _ => Completion::Unknown(error),
+            });
+        }
+        if kind.strip_suffix("_ok") != Some(asked) {
+            return Err(format!("answered {asked} with a \"type\" other than {asked}_ok or error"));
+        }
+        if self.nodes[client.node].stage != Stage::Ready {
+            return Ok(Completion::Ok(Value::Null));
+        }
+        let result = self.workload.result(at, request, &Reply { body, sent: *sent, received: now });
+        result.map(Completion::Ok).map_err(|expected| format!("answered {asked} without {expected}"))
+    }
+
+    /// Takes a node from `init` through the setup to being ready.
+    fn advance_startup(&mut self, node: usize, completion: &Completion) -> Step {
+        let Some(pending) = self.clients.all[node].pending.take() else { return Ok(()) };
+        if let Completion::Failed(error) | Completion::Unknown(error) = completion {
+            return Err(self.misbehaved(
+                node,
+                "protocol",
+                &format!("answered {} with {error}", pending.request.kind),
+            ));
+        }
+        // Many nodes that start at once slow each other down, so each success extends the wait for the others.
+        let deadline = self.now() + self.program.init_timeout;
+        for (client, other) in self.clients.all.iter_mut().zip(&self.nodes) {
+            if let Some(pending) = client
+                .pending
+                .as_mut()
+                .filter(|_| other.stage == Stage::Starting && !self.nodes[node].was_killed)
+            {
+                pending.deadline = deadline;
+            }
+        }
+        match self.nodes[node].stage {
+            Stage::Starting => self.nodes[node].stage = Stage::Initialized,
+            _ => self.set_ready(node),
+        }
+        // A peer may need this node's answer for its own `init`, and the first setup waits for that peer.
+        if !self.nodes[node].was_killed {
+            self.nodes[node].admit_peers();
+        }
+        Ok(())
+    }
+
+    fn complete(&mut self, at: usize, completion: Completion) -> Step {
+        let (now, process) = (self.now(), self.process(at));
+        let Some(Pending { request, sent, .. }) = self.clients.all[at].pending.take() else { return Ok(()) };
+        self.history.complete(&process, &request, &completion, sent, now)?;
+        let key = request.key.map(|key| format!(" key {key}")).unwrap_or_default();
+        let text = match &completion {
+            Completion::Ok(value) => format!("ok {value}"),
+            Completion::Mismatch(error) | Completion::Failed(error) => {
+                format!("{} failed: {error}", request.value)
+            }
+            Completion::Unknown(error) => format!("{} unknown: {error}", request.value),
+        };
+        let (node, name) = (self.clients.all[at].node, request.function.unwrap_or(request.kind));
+        self.events.mark(Kind::Operation, Some(node), now, &format!("{process} {name}{key}: {text}"));
+        if matches!(completion, Completion::Unknown(_)) {
+            self.clients.rename(at);
+            self.workload.forget(at);
+        }
+        self.clients.all[at].failed = match completion {
+            Completion::Failed(error) | Completion::Unknown(error) => Some((request, error)),
+            _ => None,
+        };
+        if at >= self.nodes.len() {
+            match self.workload.follow_up(at).filter(|_| self.nodes[node].stage == Stage::Ready) {
+                Some(request) => return self.request(at, request),
+                None => self.clients.idle.push(at),
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the requests to a node that was killed, and returns their number.
+    pub(super) fn disconnect(&mut self, node: usize) -> Step<u64> {
+        self.clients.all[node].pending = None;
+        self.clients.rename(node);
+        let mut interrupted = 0;
+        for at in (node..self.clients.all.len()).step_by(self.nodes.len()) {
+            interrupted += u64::from(self.clients.all[at].pending.is_some());
+            self.complete(at, Completion::Unknown("no reply before the node was killed".into()))?;
+        }
+        Ok(interrupted)
+    }
+
+    pub(super) fn expire_requests(&mut self, now: Duration) -> Step {
+        for at in 0..self.clients.all.len() {
+            let client = &mut self.clients.all[at];
+            let (number, node) = (client.node, &mut self.nodes[client.node]);
+            let Some(pending) = &mut client.pending else { continue };
+            if node.stage != Stage::Ready && node.paused {
+                pending.deadline = now + self.program.init_timeout;
+            }
+            // It may be waiting for a peer's message before it answers.
+            if pending.deadline < now + self.program.init_timeout / 4 {
+                node.admit_peers();
+            }
+            if pending.deadline > now {
+                continue;
+            }
+            // A busy machine is no fault of a node that is starting.
+            if node.stage == Stage::Starting
+                && now < pending.sent + self.program.init_timeout + node.time_starved()
+            {
+                continue;
+            }
+            node.unanswered.get_or_insert_with(|| (pending.sent, excerpt(&pending.request.body.to_string())));
+            if node.stage != Stage::Ready {
+                return Err(self.hangs(number));
+            }
+            self.complete(
+                at,
+                Completion::Unknown(format!("no reply within {} s", self.program.timeout.as_secs_f64())),
+            )?;
+        }
+        Ok(())
+    }
+}
