@@ -8,17 +8,18 @@
 //! - [`Log`]: append, sync, checkpoint. [`Recovery`]: what a folder held.
 //! - [`Snapshots`]: write one ([`SnapshotWriter`]), receive one ([`Incoming`]), read one ([`SnapshotFile`]).
 //! - [`OutlinedLog`]: a log that can be repaired from peers. [`Scrubber`]: finds damage while it runs.
-//! - [`Disk`]: [`RealDisk`] for the server, [`MemoryDisk`] for tests and simulations.
+//! - [`Disk`]: [`RealDisk`] for the server, [`SimDisk`](sim_disk::SimDisk) for tests and simulations.
 //! - [`recover`]: the rule that tells a torn write from corruption. [`segment`]: the format.
 //!
 //! ```
 //! use std::sync::Arc;
 //! use synod_core::{Index, NodeId};
-//! use synod_wal::{Identity, Log, LogOptions, MemoryDisk};
+//! use synod_wal::sim_disk::SimDisk;
+//! use synod_wal::{Identity, Log, LogOptions};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! // In the server: Arc::new(RealDisk::open("data/member")?)
-//! let disk = Arc::new(MemoryDisk::new());
+//! let disk = Arc::new(SimDisk::new(0));
 //! let identity = Identity { cluster: 0xc1, node: NodeId(1) };
 //! let (mut log, found) = Log::open(disk.clone(), identity, LogOptions::default())?;
 //! assert!(found.fresh);
@@ -52,8 +53,6 @@ mod checkpoint;
 mod disk;
 mod error;
 mod log;
-mod memory;
-mod memory_file;
 pub mod mutants;
 mod names;
 mod note;
@@ -64,6 +63,7 @@ mod retired;
 mod salvage;
 mod scrub;
 pub mod segment;
+pub mod sim_disk;
 mod snapshot;
 mod snapshot_file;
 mod snapshot_writer;
@@ -73,7 +73,6 @@ pub use checkpoint::{BATCH_BYTES_MAX, RECORD_BYTES_MAX, Superseded};
 pub use disk::{Disk, DiskFile, Entry, EntryKind};
 pub use error::{Damage, LogError, is_media_error};
 pub use log::{Log, LogOptions, OnDamage, Statistics};
-pub use memory::{Fate, Fault, MemoryDisk, Operation, OperationKind, Unsynced};
 pub use names::{has_log, snapshots_on};
 pub use outlined::OutlinedLog;
 pub use real::RealDisk;

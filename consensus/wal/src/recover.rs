@@ -562,8 +562,8 @@ mod tests {
 
     use super::*;
     use crate::log::{Log, LogOptions, OnDamage};
-    use crate::memory::MemoryDisk;
     use crate::segment::{BATCH_HEADER_BYTES, Checkpoint, Run, seal_batch};
+    use crate::sim_disk::SimDisk;
 
     const IDENTITY: Identity = Identity { cluster: 2, node: NodeId(1) };
 
@@ -614,7 +614,7 @@ mod tests {
         let record = [1, 0, 0, 0, 9].to_vec();
         let batch = |first| (1, first, 1, record.clone(), 0);
         for (second, whole) in [(2, true), (3, false), (1, false)] {
-            let disk = MemoryDisk::new();
+            let disk = SimDisk::new(0);
             disk.edit(&names::segment(1), |file| *file = made_up(&header, 400, &[batch(1), batch(second)]));
             let opened = Log::open(Arc::new(disk), IDENTITY, LogOptions::default());
             assert_eq!(opened.is_ok(), whole, "sequence {second} behind 1");
@@ -634,7 +634,7 @@ mod tests {
                 1..3,
             )
         ) {
-            let disk = MemoryDisk::new();
+            let disk = SimDisk::new(0);
             for (number, first, capacity, checkpoint, length, claims) in segments {
                 let checkpoint =
                     checkpoint.map(|(snapshot, bytes, records)| Checkpoint { snapshot, bytes, records });

@@ -105,15 +105,15 @@ mod tests {
     use super::*;
     use crate::disk::Disk;
     use crate::log::{Log, LogOptions};
-    use crate::memory::MemoryDisk;
     use crate::names;
     use crate::segment::{HEADER_BYTES, Header, Identity};
+    use crate::sim_disk::SimDisk;
 
     /// The zeros in front of a mark do not end the fast path: the segment of a log that was idle at times is
     /// read only once.
     #[test]
     fn a_mark_follows_behind_zeros() {
-        let disk = MemoryDisk::new();
+        let disk = SimDisk::new(0);
         let identity = Identity { cluster: 2, node: NodeId(1) };
         let opened = Log::open(Arc::new(disk.clone()), identity, LogOptions::default());
         let (mut log, _) = opened.expect("nothing is wrong with the disk");

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use synod_core::{Index, NodeId};
-use synod_wal::{Identity, Log, LogOptions, MemoryDisk, OnDamage};
+use synod_wal::sim_disk::SimDisk;
+use synod_wal::{Identity, Log, LogOptions, OnDamage};
 
 /// The owner of the directory, as in the seeds.
 pub const IDENTITY: Identity = Identity { cluster: 0xc1, node: NodeId(1) };
@@ -27,8 +28,8 @@ pub const OPTIONS: LogOptions = LogOptions {
 
 /// A directory with a checkpoint upon a snapshot, and records after it.
 #[must_use]
-pub fn healthy_directory() -> MemoryDisk {
-    let disk = MemoryDisk::new();
+pub fn healthy_directory() -> SimDisk {
+    let disk = SimDisk::new(0);
     let (mut log, _) = Log::open(Arc::new(disk.clone()), IDENTITY, OPTIONS).expect("an empty directory");
     log.append_bytes(b"before the checkpoint").expect("a short record");
     log.sync().expect("nothing fails in memory");
@@ -45,7 +46,7 @@ pub fn healthy_directory() -> MemoryDisk {
 
 /// The bytes are the first segment of a log.
 pub fn log(bytes: &[u8]) {
-    let disk = MemoryDisk::new();
+    let disk = SimDisk::new(0);
     disk.edit(SEGMENT, |content| content.extend_from_slice(bytes));
     open(&disk);
 }
@@ -73,9 +74,9 @@ pub fn snapshot(bytes: &[u8]) {
     open(&disk);
 }
 
-fn open(disk: &MemoryDisk) {
+fn open(disk: &SimDisk) {
     for on_damage in [OnDamage::Refuse, OnDamage::Salvage] {
-        let disk = disk.duplicate();
+        let disk = disk.copy(0);
         let options = LogOptions { on_damage, ..OPTIONS };
         let (mut log, found) = match Log::open(Arc::new(disk.clone()), IDENTITY, options) {
             Ok(opened) => opened,

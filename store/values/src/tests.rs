@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::{Index, Rng};
-use synod_wal::{Disk, Fate, Fault, MemoryDisk, OperationKind};
+use synod_wal::Disk;
+use synod_wal::sim_disk::{Call, Loss, SimDisk};
 
 use crate::{Files, Options, Reader, Rev, Table, Values};
 
@@ -29,7 +30,7 @@ fn value(main: i64) -> Vec<u8> {
     (0..1 + rng.below(200)).map(|_| rng.below(256) as u8).collect()
 }
 
-fn open(disk: &MemoryDisk) -> Arc<Files> {
+fn open(disk: &SimDisk) -> Arc<Files> {
     Files::open(Arc::new(disk.clone()), SMALL).unwrap()
 }
 
@@ -54,7 +55,7 @@ fn reclaim(values: &mut Values, kept: impl Iterator<Item = i64> + Clone) {
 }
 
 /// The table of a snapshot, whose file is empty here.
-fn snapshot(disk: &MemoryDisk, values: &Values, at: u64) -> Option<(Table, Rev)> {
+fn snapshot(disk: &SimDisk, values: &Values, at: u64) -> Option<(Table, Rev)> {
     disk.create(&format!("snapshot-{at:016x}")).ok()?;
     values.table_for(Index(at))
 }
@@ -62,7 +63,7 @@ fn snapshot(disk: &MemoryDisk, values: &Values, at: u64) -> Option<(Table, Rev)>
 /// Every value is read back from wherever it is, and neither the cache nor the unsealed runs outgrow their bounds.
 #[test]
 fn memory_is_bounded() {
-    let files = open(&MemoryDisk::new());
+    let files = open(&SimDisk::new(0));
     let mut values = Values::new(Some(files.clone()));
     for main in 1..2000 {
         values.push(rev(main), &value(main));
@@ -76,11 +77,11 @@ fn memory_is_bounded() {
 /// Without waiting, a value comes from memory or not at all.
 #[test]
 fn a_reader_that_must_not_wait_leaves_the_disk_alone() {
-    let disk = MemoryDisk::new();
+    let disk = SimDisk::new(0);
     let values = filled(&open(&disk), 500);
-    let before = disk.operations();
+    let before = disk.calls();
     assert_eq!(Reader::default().try_read(&values.find(rev(1))), None);
-    assert_eq!(disk.operations(), before);
+    assert_eq!(disk.calls(), before);
     assert_holds(&values, [1]);
     assert_eq!(Reader::default().try_read(&values.find(rev(1))).unwrap(), value(1));
 }
@@ -88,7 +89,7 @@ fn a_reader_that_must_not_wait_leaves_the_disk_alone() {
 /// Files go when neither a copy nor a snapshot needs them, and then take about twice what is kept at most.
 #[test]
 fn space_comes_back() {
-    let disk = MemoryDisk::new();
+    let disk = SimDisk::new(0);
     let files = open(&disk);
     let mut values = filled(&files, 2000);
     let (full, frozen) = (files.numbers().file_bytes, values.clone());
@@ -99,7 +100,7 @@ fn space_comes_back() {
     assert_holds(&frozen, 1..=2000);
     drop(frozen);
     assert_eq!(files.sweep().unwrap(), 0, "the snapshot needs them");
-    disk.unlink("snapshot-0000000000000001");
+    disk.delete("snapshot-0000000000000001");
     assert!(files.sweep().unwrap() > 20);
     assert!(files.numbers().file_bytes < full / 5, "{:?} of {full}", files.numbers());
     assert_holds(&values, kept);
@@ -114,13 +115,14 @@ fn space_comes_back() {
 fn a_power_cut_at_any_point_loses_nothing() {
     let kept = (1..=150).step_by(3);
     for cut in 0.. {
-        let (disk, mut rng) = (MemoryDisk::new(), Rng::new(cut));
+        let disk = SimDisk::new(cut);
         let files = open(&disk);
-        disk.on_operation(move |operation| {
-            match operation.number > cut && operation.kind != OperationKind::Read {
-                true => Fault::FailAfter(7, io::Error::other("the power is off")),
-                false => Fault::None,
-            }
+        // Reads still work, so that the values can be checked before the restart.
+        let mut calls = disk.calls();
+        disk.on_call(move |call, _| {
+            calls += 1;
+            let is_dead = calls > cut && call != Call::Read;
+            if is_dead { Err(io::Error::other("the power is off")) } else { Ok(()) }
         });
         let mut values = filled(&files, 150);
         let first = snapshot(&disk, &values, 1);
@@ -130,10 +132,10 @@ fn a_power_cut_at_any_point_loses_nothing() {
         if second.is_some() {
             let _ = disk.remove("snapshot-0000000000000001");
         }
-        let is_complete = files.sweep().is_ok() && disk.operations() <= cut;
+        let is_complete = files.sweep().is_ok() && disk.calls() <= cut;
         assert_holds(&values, kept.clone());
-        disk.heal();
-        disk.crash(|_| if rng.below(2) == 0 { Fate::Lost } else { Fate::Kept });
+        disk.disarm();
+        disk.power_cut(Loss::Reordered);
         if let Some((table, last)) = second.or(first) {
             assert_holds(
                 &table.open(&open(&disk)).unwrap().0,
@@ -149,11 +151,11 @@ fn a_power_cut_at_any_point_loses_nothing() {
 /// A flipped bit anywhere in a file is an error that names it, and never a wrong value.
 #[test]
 fn damage_is_found() {
-    let disk = MemoryDisk::new();
+    let disk = SimDisk::new(0);
     let (table, last) = snapshot(&disk, &filled(&open(&disk), 20), 1).unwrap();
     let name = "values-0000000000000001";
     let opened = |change: &dyn Fn(&mut Vec<u8>)| {
-        let disk = disk.duplicate();
+        let disk = disk.copy(0);
         disk.edit(name, change);
         table.open(&open(&disk)).map(|(values, _)| values)
     };
@@ -171,7 +173,7 @@ fn damage_is_found() {
 /// A table with any bytes is refused, or gives right values or errors.
 #[test]
 fn malformed_tables_do_no_harm() {
-    let (disk, mut rng) = (MemoryDisk::new(), Rng::new(1));
+    let (disk, mut rng) = (SimDisk::new(0), Rng::new(1));
     let files = open(&disk);
     let (table, _) = snapshot(&disk, &filled(&files, 100), 1).unwrap();
     for _ in 0..3000 {

@@ -1,0 +1,261 @@
+//! Injects disk faults: every call to a simulated disk passes this gate, which counts calls and triggers traps.
+
+use std::fmt;
+use std::io;
+
+/// A call to the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Call {
+    /// The folder is read.
+    List,
+    /// A file is made.
+    Create,
+    /// A file is opened.
+    Open,
+    /// A file gets another name.
+    Rename,
+    /// A name goes.
+    Remove,
+    /// The folder is synced.
+    SyncDir,
+    /// Room is reserved.
+    Preallocate,
+    /// A file is cut off.
+    Shrink,
+    /// Bytes are written.
+    Write,
+    /// Bytes are synced.
+    SyncData,
+    /// Bytes and all else of a file are synced.
+    SyncAll,
+    /// A file is synced, and dropped from the page cache.
+    Settle,
+    /// Bytes are read.
+    Read,
+}
+
+impl Call {
+    /// Whether a trap for any write or sync applies; reads change nothing.
+    #[must_use]
+    pub fn changes(self) -> bool {
+        !matches!(self, Call::List | Call::Open | Call::Read)
+    }
+
+    /// Whether this call makes data durable.
+    #[must_use]
+    pub fn syncs(self) -> bool {
+        matches!(self, Call::SyncDir | Call::SyncData | Call::SyncAll | Call::Settle)
+    }
+}
+
+/// A crash point: a call, the kind of file, and whether before or after the call's effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Site {
+    /// The call.
+    pub call: Call,
+    /// The kind of file.
+    pub file: &'static str,
+    /// Before or after the effect.
+    pub moment: Moment,
+}
+
+/// The moment relative to a call's effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Moment {
+    /// The call has no effect, or only a part of one.
+    Before,
+    /// The call took effect, but did not return.
+    After,
+}
+
+impl fmt::Display for Site {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let moment = match self.moment {
+            Moment::Before => "before",
+            Moment::After => "after",
+        };
+        write!(f, "{moment} {:?} {}", self.call, self.file)
+    }
+}
+
+/// What a trap does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// The power fails before the call takes effect (of a write, any part may have been done).
+    CutBefore,
+    /// The power fails when the call has taken effect.
+    CutAfter,
+    /// The call fails; the next one does not.
+    FailOnce,
+    /// The call and every later one of its kind fail, until the disk is disarmed.
+    FailForEver,
+}
+
+/// A fault that triggers at a future call.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Trap {
+    /// How many matching calls pass before it triggers.
+    pub skip: u64,
+    /// The calls that count; `None`: all that change anything.
+    pub only: Option<Call>,
+    /// What it does.
+    pub effect: Effect,
+}
+
+/// The number of passes and of power failures at each crash point.
+#[derive(Clone, Debug, Default)]
+pub struct Coverage {
+    /// Crash point, passes, power failures; sorted by crash point.
+    pub sites: Vec<(Site, u64, u64)>,
+}
+
+impl Coverage {
+    fn entry(&mut self, site: Site) -> &mut (Site, u64, u64) {
+        let place = match self.sites.iter().position(|(known, ..)| *known == site) {
+            Some(place) => place,
+            None => {
+                self.sites.push((site, 0, 0));
+                self.sites.len() - 1
+            }
+        };
+        &mut self.sites[place]
+    }
+
+    /// Adds another disk's counts.
+    pub fn add(&mut self, other: &Coverage) {
+        for (site, passed, cut) in &other.sites {
+            let entry = self.entry(*site);
+            entry.1 += passed;
+            entry.2 += cut;
+        }
+    }
+}
+
+/// Decides whether a call on a file fails.
+type Check = Box<dyn FnMut(Call, &str) -> io::Result<()> + Send>;
+
+/// The state of the gate.
+#[derive(Default)]
+pub(super) struct Gate {
+    pub(super) check: Option<Check>,
+    /// The number of calls so far, reads included.
+    pub(super) calls: u64,
+    trap: Option<Trap>,
+    failing: Option<Call>,
+    /// The crash point, if the power fails after the present call.
+    cut_behind: Option<Site>,
+    died_at: Option<Site>,
+    /// The counts so far.
+    pub(super) coverage: Coverage,
+}
+
+/// The kind of a file, by its name: log, snapshot, or temporary.
+fn kind_of(name: &str) -> &'static str {
+    match name {
+        "" => "folder",
+        "outline" => "outline",
+        name if name.ends_with(".tmp") || name.ends_with(".part") || name.ends_with(".new") => "temporary",
+        name if name.contains("snap") => "snapshot",
+        name if name.contains("lock") => "lock",
+        name if name.contains("incoming") => "incoming",
+        name if name.starts_with("values-") => "file of values",
+        _ => "segment",
+    }
+}
+
+fn dead() -> io::Error {
+    io::Error::other("the power is off")
+}
+
+impl Gate {
+    pub(super) fn arm(&mut self, trap: Trap) {
+        self.trap = Some(trap);
+    }
+
+    pub(super) fn disarm(&mut self) {
+        self.trap = None;
+        self.failing = None;
+        self.check = None;
+    }
+
+    pub(super) fn died_at(&self) -> Option<Site> {
+        self.died_at
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        self.failing.is_some()
+    }
+
+    /// Whether it fails now, or will fail permanently once a trap triggers.
+    pub(super) fn is_to_fail(&self) -> bool {
+        self.is_failing() || self.trap.is_some_and(|trap| trap.effect == Effect::FailForEver)
+    }
+
+    pub(super) fn restore_power(&mut self) {
+        self.died_at = None;
+        self.cut_behind = None;
+        self.trap = None;
+    }
+
+    /// Fails if the power is off.
+    fn alive(&self) -> io::Result<()> {
+        if self.died_at.is_some() { Err(dead()) } else { Ok(()) }
+    }
+
+    /// Runs before a call's effect.
+    pub(super) fn pass(&mut self, call: Call, name: &str) -> io::Result<()> {
+        self.calls += 1;
+        self.alive()?;
+        if let Some(check) = &mut self.check {
+            check(call, name)?;
+        }
+        if !call.changes() {
+            return Ok(());
+        }
+        let site = Site { call, file: kind_of(name), moment: Moment::Before };
+        self.coverage.entry(site).1 += 1;
+        if self.failing == Some(call) {
+            return Err(io::Error::other("simulated: the disk fails"));
+        }
+        let Some(trap) = &mut self.trap else { return Ok(()) };
+        if trap.only.is_some_and(|only| only != call) {
+            return Ok(());
+        }
+        if trap.skip > 0 {
+            trap.skip -= 1;
+            return Ok(());
+        }
+        let effect = trap.effect;
+        self.trap = None;
+        match effect {
+            Effect::CutBefore => {
+                self.coverage.entry(site).2 += 1;
+                self.died_at = Some(site);
+                Err(dead())
+            }
+            Effect::CutAfter => {
+                self.cut_behind = Some(Site { moment: Moment::After, ..site });
+                Ok(())
+            }
+            Effect::FailOnce => Err(io::Error::other("simulated: the disk fails once")),
+            Effect::FailForEver => {
+                self.failing = Some(call);
+                Err(io::Error::other("simulated: the disk fails"))
+            }
+        }
+    }
+
+    /// Runs after a call's effect.
+    pub(super) fn leave(&mut self) -> io::Result<()> {
+        match self.cut_behind.take() {
+            Some(site) => {
+                let entry = self.coverage.entry(site);
+                entry.1 += 1;
+                entry.2 += 1;
+                self.died_at = Some(site);
+                Err(dead())
+            }
+            None => Ok(()),
+        }
+    }
+}
