@@ -9,11 +9,18 @@ demo:
 
 # The whole ordinary test suite.
 test:
-    cargo test --workspace --release
+    cargo test --workspace
 
 # What must pass before a change lands.
 ci:
     .ci/run
+
+# The long run: all tests that are too slow for CI; `etcd_directory` has the programs of etcd 3.7.
+prove etcd_directory:
+    SYNOD_ETCD="$(realpath {{quote(etcd_directory)}})" cargo test --workspace --release --no-fail-fast -- --ignored --skip oracle
+    # Without debug assertions, these tests run their full number of cases.
+    cargo test --release --no-fail-fast -p synod-check -p synod-fuzz
+    cargo clippy --manifest-path bench/library/Cargo.toml --target-dir target --all-targets --locked -- -D warnings
 
 # The tests that read other projects' public test files, from a directory laid out as testdata/README.md says.
 oracles directory:
@@ -24,14 +31,14 @@ lint:
     cargo fmt --all
     cargo clippy --workspace --all-targets -- -D warnings
 
-# Write the golden traces anew; read the difference before committing it.
+# Regenerate the golden traces; read the difference before committing it.
 golden:
-    SYNOD_UPDATE=1 cargo test --release -p synod-protocols --test golden
+    SYNOD_UPDATE=1 cargo test -p synod-protocols --test protocols golden::
 
-# Generate the certificate chains again, and record which of them etcd admits (testdata/etcd/certificates).
-record-certificates etcd="etcd":
+# Generate the certificate chains again, and record which of them etcd admits (testdata/etcd/certificates); `programs` is a directory with etcd 3.7.4.
+record-certificates programs:
     bench/certificate-chains > testdata/etcd/certificates/chains.json
-    ETCD="$(realpath "$(command -v {{etcd}})")" cargo test --release -p synod-cli --test tls matrix::record -- --ignored
+    SYNOD_UPDATE=1 SYNOD_ETCD="$(realpath {{programs}})" cargo test -p synod-cli --test cli tls::matrix::the_record_is_etcds -- --ignored
 
 # Write the tables of docs/limits.md from the limits in the sources.
 limits:
@@ -39,17 +46,17 @@ limits:
 
 # kill -9 of one, two and all members under load, fifty rounds.
 crash rounds="50":
-    SYNOD_CRASH_ROUNDS={{rounds}} cargo test --release -p synod-cli --test crash -- --nocapture
+    SYNOD_CRASH_ROUNDS={{rounds}} cargo test --release -p synod-cli --test cli crash:: -- --nocapture
 
 # A rolling upgrade under load from each earlier release, with users on where it has them: nothing lost, equal hashes.
 upgrade: (_release "52962e6") (_release "c7cbf02")
-    cargo build --release
+    cargo build --release --package synod-cli --package synod-rig
     bench/upgrade target/releases/52962e6/bin/synod target/release/synod
     bench/upgrade target/releases/c7cbf02/bin/synod target/release/synod --users
 
 # A real member loses power while it converts older data, seals values and reclaims space. Needs root.
 power-loss: (_release "c7cbf02")
-    cargo build --release
+    cargo build --release --package synod-cli --package synod-rig
     bench/power-loss target/releases/c7cbf02/bin/synod target/release/synod
 
 # Builds an earlier commit of this repository into target/releases, once.
@@ -71,8 +78,8 @@ messages:
 
 # Every bit of a log flipped, one at a time; and in living clusters, one for each outcome (docs/figures/).
 rot:
-    cargo test --release -p synod-wal --test rot -- --ignored
-    cargo test --release -p synod-simulate --test raft -- --ignored --nocapture
+    cargo test --release -p synod-wal --test wal rot:: -- --ignored
+    cargo test --release -p synod-simulate --test simulate raft:: -- --ignored --nocapture
 
 # How the checker grows, as docs/checker-growth.svg and as a table (docs/figures/).
 bench-check:
@@ -87,7 +94,7 @@ bench-bank:
 
 # Histories with one planted anomaly each: is it named, and does the independent verifier accept every explanation (docs/explanations.md)?
 explanations histories="10000":
-    SYNOD_PLANTED={{histories}} cargo test --release -p synod-check --test planted -- --nocapture verified rejected
+    SYNOD_PLANTED={{histories}} cargo test --release -p synod-check --test check -- --nocapture verified rejected
 
 # Many simulated clusters under faults: `just sweep raft 100000` is a night's work.
 sweep protocol="raft" seeds="1000":
@@ -95,8 +102,8 @@ sweep protocol="raft" seeds="1000":
 
 # Damages files in the simulator and on real members, and prints the figures of docs/repair.md; `seeds` is for each protocol.
 repair seeds="3400":
-    cargo test --release -p synod-cli --test members repair:: -- --nocapture
-    SYNOD_SEEDS={{seeds}} cargo test --release -p synod-simulate --test repair -- --include-ignored --nocapture
+    cargo test --release -p synod-cli --test cli members::repair:: -- --nocapture
+    SYNOD_SEEDS={{seeds}} cargo test --release -p synod-simulate --test simulate repair:: -- --include-ignored --nocapture
 
 # How fast simulated time runs on one core (docs/figures/).
 bench-sim:
@@ -144,11 +151,11 @@ generals:
 
 # The eight shapes of partitions, with three, five and seven replicas (docs/figures/).
 partitions:
-    cargo test --release -p synod-simulate --test partitions -- --nocapture
+    cargo test -p synod-simulate --test simulate partitions:: -- --nocapture
 
 # How long an adversary keeps two duelling proposers from choosing anything (docs/figures/).
 duel:
-    cargo run --release -p synod-protocols --example duel
+    cargo run -p synod-protocols --example duel
 
 # One fuzz target for so long (fuzz/fuzz_targets). Needs `cargo install cargo-fuzz` and a C++ compiler; no nightly.
 fuzz target seconds="60":
@@ -161,9 +168,9 @@ compare +etcd:
 
 # The loads of docs/figures.md beside etcd, and that page's tables and charts. Needs h2load, and an hour.
 headlines etcd: (_release "c7cbf02")
-    cargo build --release
+    cargo build --release --package synod-cli --package synod-rig
     bench/measure {{etcd}} --older target/releases/c7cbf02/bin/synod
-    bench/figures-page
+    cargo xtask figures
 
 # Ten million keys on one member, beside etcd (docs/figures/).
 huge etcd:
@@ -179,7 +186,7 @@ stores *programs:
 
 # Record what etcdctl prints, for the comparison in the tests; `programs` is a directory with etcd and etcdctl 3.7.4.
 record-etcdctl programs:
-    ETCD_PROGRAMS="$(realpath {{programs}})" cargo test --release -p synod-cli --test as_etcdctl comparison::record -- --ignored
+    SYNOD_UPDATE=1 SYNOD_ETCD="$(realpath {{programs}})" cargo test -p synod-cli --test cli as_etcdctl::comparison::the_record_is_etcdctls -- --ignored
 
 # The suites of etcd 3.7, unchanged, against our binary (docs/e2e-etcd.md). Needs Go's test binaries, see `bench/etcd-suites --help`.
 etcd-suites:
@@ -212,19 +219,19 @@ failover-kube etcd programs *flags: (_failover "kube" "--etcd" etcd "--kubernete
 failover-elections *flags: (_failover "load" flags) (_failover "delay" flags) (_failover "busy" flags)
 
 _failover command *flags:
-    cargo build --release
-    go build -C bench/failover -o ../../target/failover .
-    target/failover {{command}} --synod target/release/synod --json target/failover-{{command}}.json --into docs/failover.md {{flags}}
+    cargo build --release --package synod-cli --package synod-failover
+    go build -C bench/failover -o ../../target/failover-client .
+    target/release/synod-failover {{command}} --synod target/release/synod --json target/failover-{{command}}.json --into docs/failover.md {{flags}}
 
 # What the continuous backup costs, and what it loses with all disks (docs/backup.md).
 backup *flags:
-    cargo build --release
+    cargo build --release --package synod-cli --package synod-rig
     bench/backup target/release/synod {{flags}}
 
 # Tests the continuous backup against SeaweedFS; needs `weed`.
 backup-s3:
-    cargo build --release
-    bench/backup-s3 target/release/synod
+    cargo build --package synod-cli --package synod-rig
+    bench/backup-s3 target/debug/synod
 
 # What each protocol gives and costs, and how that grows with the members; with `cargo xtask figures` into docs/figures/.
 family:

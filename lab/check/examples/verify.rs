@@ -1,7 +1,7 @@
 //! Verifies the explanation of every violated level of the histories in some files, with the independent verifier
 //! of the tests: `cargo run --example verify -- FILE..`
 
-#[path = "../tests/planted/verifier/mod.rs"]
+#[path = "../tests/check/planted/verifier/mod.rs"]
 mod verifier;
 
 use std::error::Error;

@@ -16,7 +16,7 @@ fn main() -> io::Result<()> {
     let disk = storage::healthy_directory();
     seed("snapshot", "short", &disk.contents(storage::SNAPSHOT).expect("the snapshot"))?;
     // The first segment of a log that has not come to a checkpoint yet: the one name that `log` uses.
-    let disk = synod_wal::MemoryDisk::new();
+    let disk = synod_wal::sim_disk::SimDisk::new(0);
     let opened = synod_wal::Log::open(std::sync::Arc::new(disk.clone()), storage::IDENTITY, storage::OPTIONS);
     let (mut log, _) = opened.map_err(io::Error::other)?;
     for record in [&b"one"[..], b"", b"three"] {
