@@ -31,7 +31,7 @@ fn a_recorded_run_can_be_read() {
 #[test]
 fn impossible_options_are_refused() {
     let ten = RunOptions { nodes: Some(10), ..RunOptions::default() };
-    let refused = RAFT.draw(1, &ten).err().expect("ten replicas are too many");
+    let refused = RAFT.draw(1, &ten).expect_err("ten replicas are too many");
     assert_eq!(refused.to_string(), "raft cannot run on 10 replicas: 1 to 9 are possible");
     let odd = RunOptions { options: vec![("colour".to_owned(), "red".to_owned())], ..RunOptions::default() };
     assert!(matches!(RAFT.draw(1, &odd), Err(RunOptionsError::Option { .. })));
