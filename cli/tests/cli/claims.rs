@@ -137,15 +137,29 @@ fn the_window_is_the_worst_lag() {
     assert!(!found(&told).contains("linearizable"), "{}", found(&told));
 }
 
-/// Seed 4 pauses one follower for 4.2 s, and 28 hours later breaks the machine of the other for 8 hours. The two do not overlap,
-/// so there is always a majority, and no outage is longer than a few elections.
-#[test]
-fn faults_that_are_hours_apart_do_not_overlap() {
-    let told = holds(&["nines", "--years", "1", "--seed", "4"]);
+/// Simulates a year whose faults do not overlap: there is always a majority, and no outage is longer than a few elections.
+fn has_short_outages(arguments: &[&str], broken_machines: u64) {
+    let told = holds(&[&["nines", "--years", "1"], arguments].concat());
     let year = &told["data"]["years"][0];
-    assert!(year["causes"]["machine"] == 5 && year["down_skipped"] == 0.0, "{year}");
+    assert!(year["causes"]["machine"] == broken_machines && year["down_skipped"] == 0.0, "{year}");
     let outages = year["outages"].as_array().expect("outages");
     assert!(!outages.is_empty() && outages.iter().all(|seconds| number(seconds) < 10.0), "{year}");
+}
+
+/// A pause does not reach into the failure of another machine, which is days later.
+#[test]
+fn faults_that_are_days_apart_do_not_overlap() {
+    let rates = ["crash=0", "upgrade=0", "cut=0", "common=0", "pause=10", "machine=10"];
+    let mut arguments = vec!["--seed", "4"];
+    arguments.extend(rates.into_iter().flat_map(|rate| ["--rate", rate]));
+    has_short_outages(&arguments, 16);
+}
+
+/// At the usual rates, seed 4 pauses one follower for 4.2 s, and 28 hours later breaks the machine of the other for 8 hours.
+#[test]
+#[ignore = "long run: just prove"]
+fn faults_that_are_hours_apart_do_not_overlap() {
+    has_short_outages(&["--seed", "4"], 5);
 }
 
 /// Downtime is skipped only without a majority: while a broken machine leaves one of two members, but not two of three.

@@ -9,9 +9,7 @@ use std::process::{Command, Output, Stdio};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::{Value, json};
 
-use crate::common::{
-    CallError, Cluster, Process, SYNOD, Signal, base64, ended, eventually, free_ports, until,
-};
+use crate::common::{CallError, Cluster, Process, SYNOD, Signal, base64, eventually, free_ports, until};
 
 struct Shell {
     endpoints: String,
@@ -208,7 +206,7 @@ fn options_of_etcdctl() {
 #[test]
 fn commands_without_a_cluster_accept_its_flags() {
     let flags = ["--endpoints", "127.0.0.1:1", "--command-timeout", "5s", "-w", "json"];
-    let run = |words: &[&str]| ended(Command::new(SYNOD).args(words));
+    let run = |words: &[&str]| crate::common::ended(Command::new(SYNOD).args(words));
     for command in ["demo", "simulate", "contract", "keygen", "man", "completions", "serve"] {
         // The parser would refuse the flags before it reaches --help.
         let (status, help) = run(&[&[command], &flags[..], &["--help"]].concat());

@@ -128,7 +128,7 @@ fn upgrade(cluster: &Cluster, replicas: usize) {
     for (number, pod) in cluster.members[..replicas].iter().enumerate().filter(|(_, it)| !it.is_running()) {
         let flags = lines().filter_map(|line| line.strip_prefix("- ")).filter(|flag| flag.starts_with("--"));
         let flags = flags.filter(|flag| !flag.contains("-urls=") && !flag.starts_with("--data-dir"));
-        pod.add_flags(&flags.map(|flag| flag.replace("$(POD)", &format!("db-{number}"))).collect::<Vec<_>>());
+        pod.add_flags(flags.map(|flag| flag.replace("$(POD)", &format!("db-{number}"))));
         pod.start();
     }
     let key = if is_installed { "later" } else { "first" };

@@ -130,9 +130,15 @@ fn a_failed_run_opens_before_its_violation() {
     if !installed_or_skip("chromium", "--version") {
         return;
     }
-    // Fewer than one seed in a hundred fails.
-    let run = "--protocol pbft --nodes 4 --liars 2 --seeds 1000 --faults none --seconds 1";
-    let output = Command::new(SYNOD).arg("simulate").args(run.split(' ')).output().expect("synod runs");
+    // Fewer than one seed in a hundred fails; the search begins near one that does.
+    let simulate = |first: u32| {
+        let run = format!(
+            "--protocol pbft --nodes 4 --liars 2 --seed {first} --seeds 25 --faults none --seconds 1"
+        );
+        Command::new(SYNOD).arg("simulate").args(run.split(' ')).output().expect("synod runs")
+    };
+    let failed = (250..2250).step_by(25).map(simulate).find(|output| !output.status.success());
+    let output = failed.expect("two liars of four replicas break agreement");
     let said = String::from_utf8_lossy(&output.stderr);
     let command = said.split("synod play ").nth(1).expect("a command for the playground").trim();
     let playground = Playground::start_with(command);

@@ -135,7 +135,8 @@ fn a_failure_is_told_first() {
     // The command would go on to look for the smallest failure.
     let pbft = protocols::find("pbft").expect("a protocol");
     let run = |seed| pbft.run(seed, &wishes, Recorder::recording()).expect("it runs");
-    let failed = (1..2000).map(run).find(|outcome| outcome.violation.is_some());
+    // Few seeds fail; the search begins near one that does.
+    let failed = (250..2250).map(run).find(|outcome| outcome.violation.is_some());
     let outcome = failed.expect("two liars of four replicas break agreement");
     let run = Run {
         protocol: "pbft",

@@ -7,6 +7,9 @@ use serde_json::json;
 
 use crate::common::{Client, Cluster, Process, base64, number, until};
 
+/// Short timers, because each test starts a member many times. A single member cannot lose an election.
+const QUICK: [&str; 2] = ["--heartbeat-interval=5", "--election-timeout=25"];
+
 /// The folder of a stopped member, and its acknowledged writes.
 pub(crate) struct Specimen {
     cluster: Cluster,
@@ -35,7 +38,7 @@ impl Specimen {
     /// A member that stored `puts` values of `bytes` bytes each, and was stopped in this way.
     pub(crate) fn make(token: &str, puts: usize, bytes: usize, extra: &[&str], end: End) -> Specimen {
         let flag = format!("--initial-cluster-token={token}");
-        let flags = [extra, &[flag.as_str()]].concat();
+        let flags = [&QUICK[..], extra, &[flag.as_str()]].concat();
         let cluster = Cluster::start(1, &flags);
         let mut client = cluster.members[0].client();
         let acknowledged = (0..puts).map(|i| {

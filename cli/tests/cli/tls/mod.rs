@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::common::authority::Authority;
-use crate::common::{Cluster, Member, Process, SYNOD, Signal, ended, until};
+use crate::common::{Cluster, Member, SYNOD, ended, until};
 
 /// Changes all URLs in a member's flags to `https`.
 fn use_https(member: &Member) {
@@ -107,6 +107,8 @@ fn who_has_a_certificate_is_served() {
 #[cfg(feature = "lab")]
 #[test]
 fn certificates_are_replaced_while_clients_write() {
+    use crate::common::{Process, Signal};
+
     let folder = tempfile::tempdir().expect("a folder");
     let (former, next) = (Authority::new(folder.path(), "former"), Authority::new(folder.path(), "next"));
     let (server, alice) = (former.sign(folder.path(), "server"), former.sign(folder.path(), "alice"));
