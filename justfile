@@ -20,6 +20,7 @@ prove etcd_directory:
     SYNOD_ETCD="$(realpath {{quote(etcd_directory)}})" cargo test --workspace --release --no-fail-fast -- --ignored --skip oracle
     # Without debug assertions, these tests run their full number of cases.
     cargo test --release --no-fail-fast -p synod-check -p synod-fuzz
+    cargo test --release -p synod-protocols --features mutants --test protocols mutants::
     cargo clippy --manifest-path bench/library/Cargo.toml --target-dir target --all-targets --locked -- -D warnings
 
 # The tests that read other projects' public test files, from a directory laid out as testdata/README.md says.

@@ -75,7 +75,7 @@ const TABLES: &[(&str, &[&str])] = &[
     ),
     (
         "Log, snapshots and files",
-        &["wal/", "disk", "folder", "file.rs", "image", "snapshot", "compaction", "chores"],
+        &["wal/", "disk", "file.rs", "image", "snapshot", "compaction", "housekeeping"],
     ),
     ("Replication protocols", &["protocols/", "src/protocol/"]),
     ("The PBFT proxy", &["proxy", "witness", "testify", "once.rs"]),
@@ -105,7 +105,7 @@ const INSIDE: &[&str] = &[
     "HEADER_BYTES_MAX",
     "KNOWN_",
     "LEAF_SLOTS_MAX",
-    "LEISURE_MAX",
+    "LOW_PRIORITY_DELAY_MAX",
     "LENGTH_MAX",
     "OWED_MAX",
     "PAUSE_MAX",

@@ -225,6 +225,26 @@ fn nothing_is_left_open() {
     complain(&problems, "nothing is left open, and no path of one machine is committed");
 }
 
+/// An ignored test runs in CI or in the long run, which select it by its name.
+#[test]
+fn ignored_tests_run_somewhere() {
+    let mut problems = Vec::new();
+    for (path, text) in rust_sources() {
+        let mut lines = text.lines().map(str::trim);
+        while let Some(attribute) = lines.find(|line| line.starts_with("#[ignore")) {
+            let function = lines.find(|line| line.contains("fn ")).unwrap_or_default();
+            let reason = match format!("{} {function}", path.display()).contains("oracle") {
+                true => "public test files: .ci/oracles",
+                false => "long run: just prove",
+            };
+            if !attribute.contains(reason) {
+                problems.push(format!("{}: {function} expected the reason \"{reason}\"", path.display()));
+            }
+        }
+    }
+    complain(&problems, "an ignored test runs in .ci/oracles or in `just prove`");
+}
+
 /// The safe language suffices: no crate of ours needs `unsafe` without saying why it is sound.
 #[test]
 fn unsafe_has_its_reason() {
@@ -256,6 +276,7 @@ fn the_documents_are_there() {
     let readme = fs::read_to_string(root().join("README.md")).expect("the README");
     let ci = fs::read_to_string(root().join(".ci/run")).expect(".ci/run");
     assert!(readme.contains("cargo run --release"), "the README says how to run it");
-    let command = "cargo test --workspace --release";
-    assert!(readme.contains(command) && ci.contains(command), "CI runs the README's test command: {command}");
+    let command = "cargo test --workspace";
+    let is_in_readme = readme.lines().any(|line| line.split('#').next().is_some_and(|it| it.trim() == command));
+    assert!(is_in_readme && ci.lines().any(|line| line == command), "CI runs the README's test command: {command}");
 }
