@@ -252,7 +252,9 @@ async fn fake(
     };
     say(&[]).ok()?;
     let mut arrived = Vec::new();
-    let mut ticks = tokio::time::interval(Duration::from_millis(2));
+    let mut ticks = tokio::time::interval(Duration::from_millis(10));
+    // Catching up would bury the proxy in signatures on a busy machine.
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut newest = 1;
     loop {
         let data = tokio::select! {
