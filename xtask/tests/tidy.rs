@@ -277,6 +277,10 @@ fn the_documents_are_there() {
     let ci = fs::read_to_string(root().join(".ci/run")).expect(".ci/run");
     assert!(readme.contains("cargo run --release"), "the README says how to run it");
     let command = "cargo test --workspace";
-    let is_in_readme = readme.lines().any(|line| line.split('#').next().is_some_and(|it| it.trim() == command));
-    assert!(is_in_readme && ci.lines().any(|line| line == command), "CI runs the README's test command: {command}");
+    let is_in_readme =
+        readme.lines().any(|line| line.split('#').next().is_some_and(|it| it.trim() == command));
+    assert!(
+        is_in_readme && ci.lines().any(|line| line == command),
+        "CI runs the README's test command: {command}"
+    );
 }

@@ -10,7 +10,7 @@ use synod_sim::diagram::{Run, page};
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::{Filter, Recorder, TraceEvent, TraceKind};
-use synod_simulate::protocols;
+use synod_store_sim::protocols;
 
 use crate::common::browser::Browser;
 use crate::common::{SYNOD, ended, installed_or_skip};

@@ -10,14 +10,14 @@ use synod_check::history::ModelKind;
 use synod_check::ladder;
 use synod_check::verdict::{Level, Report};
 use synod_core::{NodeId, Time};
-use synod_simulate::protocols::Plan;
-use synod_simulate::store::{Answer, Said};
-use synod_simulate::store::{Ended, Record};
+use synod_store_sim::protocols::Plan;
+use synod_store_sim::store::{Answer, Said};
+use synod_store_sim::store::{Ended, Record};
 
 pub use synod_sim::faults::{FaultKind, FaultSet};
 pub use synod_sim::swarm::RunOptionsError;
 pub use synod_sim::world::ReadLevel;
-pub use synod_simulate::protocols::{Simulator, World};
+pub use synod_store_sim::protocols::{Simulator, World};
 
 /// At which level a client asks to read, as `synod-consistency` has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -217,7 +217,7 @@ impl Agenda {
 /// What the checker makes of these operations, with a register for each key.
 #[must_use]
 pub fn judge(name: &str, records: &[Record]) -> Report {
-    let history = synod_simulate::store::history::build(name, records, &[], ModelKind::Register);
+    let history = synod_store_sim::store::history::build(name, records, &[], ModelKind::Register);
     ladder::check(&history, &Budget { steps_max: 3_000_000, ..Budget::default() })
 }
 

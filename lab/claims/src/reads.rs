@@ -10,8 +10,8 @@ use std::time::Duration;
 use serde::Serialize;
 use synod_check::verdict::Level;
 use synod_core::{NodeId, Rng, Time};
-use synod_simulate::store::{Answer, Ask, Said};
-use synod_simulate::store::{Ended, Record};
+use synod_store_sim::store::{Answer, Ask, Said};
+use synod_store_sim::store::{Ended, Record};
 
 use crate::lab::{
     self, Agenda, Consistency, Reading, RunOptionsError, Simulator, World, is_answered, quantile,

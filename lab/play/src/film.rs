@@ -13,7 +13,7 @@ use synod_sim::report;
 use synod_sim::swarm::{RunOptions, RunOptionsError};
 use synod_sim::trace::{Recorder, TraceEvent, TraceKind};
 use synod_sim::world::{Logs, MachineView, PacketInFlight, World};
-use synod_simulate::store::StoreSubject;
+use synod_store_sim::store::StoreSubject;
 
 use super::frames::{EFFECTS_MAX, Explanation, Frame, Network, Node, Packet, compared, draw, short};
 use super::picture::Shown;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use synod_core::{Batch, Command, Members, Protocol};
-use synod_simulate::protocols::Observable;
+use synod_store_sim::protocols::Observable;
 
 /// How the playground shows a protocol.
 pub(crate) trait Shown: Observable {

@@ -47,7 +47,7 @@ mod tests {
     use serde_json::Value;
     use synod_sim::families::{PbftFamily, RaftFamily};
     use synod_sim::trace::Recorder;
-    use synod_simulate::protocols::Observable;
+    use synod_store_sim::protocols::Observable;
 
     use super::*;
     use crate::film::STEPS_MAX;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::Recorder;
-use synod_simulate::protocols::RAFT;
+use synod_store_sim::protocols::RAFT;
 
 fn main() {
     let span =

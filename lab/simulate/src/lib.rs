@@ -1,16 +1,12 @@
-//! The key-value store in the simulator, and the command `synod simulate`.
+//! The command `synod simulate`.
 //!
 //! | part | contents |
 //! |---|---|
-//! | [`store`] | the store as the subject of `synod-sim`: its workload, watchers and oracles |
-//! | [`protocols`] | the simulator of the store for each protocol |
 //! | [`generals`] | the Byzantine generals problem |
-//! | [`Options`], [`run`] | the command |
+//! | [`Options`], [`run`] | the command; its simulators are those of `synod-store-sim` |
 
 mod command;
 pub mod generals;
-pub mod protocols;
-pub mod store;
 
 pub use command::run_args::RunArgs;
 pub use command::{Options, messages, run};

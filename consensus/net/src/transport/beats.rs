@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 
 use super::Shared;
-use super::link::{Urgency, Link};
+use super::link::{Link, Urgency};
 
 /// The beats to one peer.
 pub(super) struct Beats {

@@ -13,7 +13,7 @@ use synod_core::{Lsn, NodeId, Output};
 use super::compaction::{Compaction, saved};
 use super::log::{Entry, Log, Prefix};
 use super::membership::Membership;
-use super::{Causal, Peer, Record, PendingCasts};
+use super::{Causal, Peer, PendingCasts, Record};
 use crate::opening::Start;
 
 impl Causal {

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_core::{NodeId, Rng, Time};
-use synod_simulate::store::Record;
-use synod_simulate::store::{Ask, SCRAP_KEYS};
+use synod_store_sim::store::Record;
+use synod_store_sim::store::{Ask, SCRAP_KEYS};
 
 use crate::lab::{
     self, Agenda, Consistency, Reading, RunOptionsError, Simulator, World, is_answered, quantile, took,
@@ -437,7 +437,7 @@ fn look_for_receipts(world: &mut World, nodes: u64, unit: Duration) -> Receipts 
 }
 
 fn holds_something(record: &Record) -> bool {
-    use synod_simulate::store::Ended;
-    use synod_simulate::store::{Answer, Said};
+    use synod_store_sim::store::Ended;
+    use synod_store_sim::store::{Answer, Said};
     matches!(record.ended, Ended::Said(Said { answer: Answer::Read(Some(_)), .. }))
 }

@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 use synod_chart::{Axis, Chart, Color, page, progress};
 use synod_rig::Supervisor;
-use synod_simulate::protocols::{BACKUP, CAUSAL, MULTIPAXOS, PAXOS, PBFT, POW, RAFT};
+use synod_store_sim::protocols::{BACKUP, CAUSAL, MULTIPAXOS, PAXOS, PBFT, POW, RAFT};
 
 use super::flags::Common;
 use super::programs;

@@ -12,7 +12,7 @@ use serde_json::json;
 use synod_chart::{Axis, Chart, Color, page, progress};
 use synod_check::formats;
 use synod_sim::swarm::Detection;
-use synod_simulate::protocols::RAFT;
+use synod_store_sim::protocols::RAFT;
 
 use super::flags::Common;
 use super::sheet::{Sheet, Table};

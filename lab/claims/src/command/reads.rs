@@ -1,14 +1,15 @@
 //! `synod agreement` and `synod window`: stale reads from replicas that agree, and their lag.
 
 use std::fmt::Write as _;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
 use synod_chart::{Axis, Chart, Color, page, progress};
 use synod_rig::{Program, Supervisor};
-use synod_simulate::protocols::Simulator;
-use synod_simulate::protocols::{BACKUP, CAUSAL, MULTIPAXOS, PAXOS, PBFT, POW, RAFT};
+use synod_store_sim::protocols::Simulator;
+use synod_store_sim::protocols::{BACKUP, CAUSAL, MULTIPAXOS, PAXOS, PBFT, POW, RAFT};
 
 use super::flags::Common;
 use super::programs;
@@ -71,7 +72,7 @@ struct Subject {
 }
 
 impl Subject {
-    const fn new(simulator: &'static dyn Simulator, name: &'static str, flags: Flags) -> Subject {
+    fn new(simulator: &'static dyn Simulator, name: &'static str, flags: Flags) -> Subject {
         Subject { name, simulator, flags }
     }
 
@@ -84,16 +85,19 @@ impl Subject {
     }
 }
 
-static SUBJECTS: [Subject; 8] = [
-    Subject::new(RAFT, "raft", &[]),
-    Subject::new(MULTIPAXOS, "multipaxos", &[]),
-    Subject::new(PAXOS, "paxos", &[]),
-    Subject::new(PBFT, "pbft", &[]),
-    Subject::new(BACKUP, "primary-backup-sync", &[("replication", "sync")]),
-    Subject::new(BACKUP, "primary-backup-async", &[("replication", "async")]),
-    Subject::new(CAUSAL, "causal", &[]),
-    Subject::new(POW, "pow", &[]),
-];
+// Lazy, because reading a simulator at compile time would compile it again in this crate.
+static SUBJECTS: LazyLock<[Subject; 8]> = LazyLock::new(|| {
+    [
+        Subject::new(RAFT, "raft", &[]),
+        Subject::new(MULTIPAXOS, "multipaxos", &[]),
+        Subject::new(PAXOS, "paxos", &[]),
+        Subject::new(PBFT, "pbft", &[]),
+        Subject::new(BACKUP, "primary-backup-sync", &[("replication", "sync")]),
+        Subject::new(BACKUP, "primary-backup-async", &[("replication", "async")]),
+        Subject::new(CAUSAL, "causal", &[]),
+        Subject::new(POW, "pow", &[]),
+    ]
+});
 
 fn named(name: &str) -> anyhow::Result<&'static Subject> {
     let names = || SUBJECTS.each_ref().map(|subject| subject.name).join(", ");

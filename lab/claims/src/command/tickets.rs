@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 use synod_chart::{Axis, Chart, Color, page, progress};
-use synod_simulate::protocols::{PAXOS, RAFT};
+use synod_store_sim::protocols::{PAXOS, RAFT};
 
 use super::flags::Common;
 use super::sheet::{Sheet, Table};

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_core::{NodeId, Rng, Role, Time};
-use synod_simulate::store::Ask;
+use synod_store_sim::store::Ask;
 
 use synod_sim::swarm::Detection;
 

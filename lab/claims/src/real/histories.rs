@@ -8,8 +8,8 @@ use serde::Serialize;
 use synod_check::verdict::Level;
 use synod_core::{Rng, Time};
 use synod_rig::{Cluster, Program};
-use synod_simulate::store::Ask;
-use synod_simulate::store::Record;
+use synod_store_sim::store::Ask;
+use synod_store_sim::store::Record;
 
 use super::{Part, Stage, members, play};
 use crate::lab::{self, Reading, is_answered};

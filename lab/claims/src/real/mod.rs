@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use synod_core::{NodeId, Rng, Time};
 use synod_rig::{Cluster, Program, interrupted};
-use synod_simulate::store::{Answer as Told, Ask, Pair, Said};
-use synod_simulate::store::{Ended, Record};
+use synod_store_sim::store::{Answer as Told, Ask, Pair, Said};
+use synod_store_sim::store::{Ended, Record};
 
 use crate::lab::Reading;
 use crate::reads;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use synod_core::Time;
 use synod_rig::Program;
-use synod_simulate::store::Record;
+use synod_store_sim::store::Record;
 
 use super::histories::{rest, warm_up};
 use super::{Part, Stage, members, play};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use synod_core::{Rng, Time};
 use synod_rig::{Cluster, Program};
-use synod_simulate::store::Record;
+use synod_store_sim::store::Record;
 
 use super::http::{Answer, Client};
 use super::{Part, Stage, histories, members, name, play};

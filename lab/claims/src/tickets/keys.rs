@@ -1,7 +1,7 @@
 //! What the store holds for the sellers: two keys, and how their values are read.
 
-use synod_simulate::store::{Answer, Said};
-use synod_simulate::store::{Ended, Record};
+use synod_store_sim::store::{Answer, Said};
+use synod_store_sim::store::{Ended, Record};
 
 /// The key that holds how many seats are left, and the one that holds the lock.
 pub(super) const SEATS_KEY: u64 = 0;

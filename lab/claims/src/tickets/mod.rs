@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_core::{NodeId, Rng, Time};
-use synod_simulate::store::Ask;
-use synod_simulate::store::{Ended, Record};
+use synod_store_sim::store::Ask;
+use synod_store_sim::store::{Ended, Record};
 
 use crate::lab::{self, Agenda, FaultKind, FaultSet, ReadLevel, RunOptionsError, Simulator, World};
 pub use keys::SEATS_MAX;

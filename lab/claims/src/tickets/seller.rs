@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_core::{Rng, Time};
-use synod_simulate::store::{Answer, Ask, Said};
-use synod_simulate::store::{Ended, Record};
+use synod_store_sim::store::{Answer, Ask, Said};
+use synod_store_sim::store::{Ended, Record};
 
 use super::keys::{LOCK_KEY, SEATS_KEY, held, number, pack};
 use super::way::Way;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synod_claims::tickets::{self, ResaleCause, Show, Sold, Way, Weather};
-use synod_simulate::protocols::{PAXOS, RAFT};
+use synod_store_sim::protocols::{PAXOS, RAFT};
 
 fn sell(way: Way, seed: u64) -> Sold {
     let show =

@@ -9,7 +9,7 @@ use clap::Args;
 use synod_sim::endurance::LongRun;
 
 use super::into;
-use crate::protocols;
+use synod_store_sim::protocols;
 
 /// Duration and fault rate
 #[derive(Args)]

@@ -16,6 +16,7 @@ pub mod messages;
 mod mutants;
 mod papers;
 pub(crate) mod run_args;
+mod script;
 mod shard;
 
 use std::io::IsTerminal;
@@ -35,9 +36,9 @@ use synod_sim::swarm::RunOptions;
 use synod_sim::sweep::Proceed;
 use synod_sim::trace::{self, Filter, Recorder};
 
-use crate::protocols::{self, Simulator};
-use crate::store;
 use run_args::RunArgs;
+use synod_store_sim::protocols::{self, Simulator};
+use synod_store_sim::store;
 
 /// Run simulated clusters with injected faults
 #[derive(Args)]
@@ -126,7 +127,7 @@ enum Action {
 pub fn run(options: &Options) -> ExitCode {
     let result = match &options.action {
         Some(Action::Merge { files, json, details }) => merge(files, *json, *details),
-        Some(Action::Script { protocol, file }) => replay(protocol, file),
+        Some(Action::Script { protocol, file }) => script::replay(protocol, file),
         Some(Action::Endure(options)) => endure::run(options),
         Some(Action::Attack(options)) => attack::run(options),
         Some(Action::Generals(options)) => generals::run(options),
@@ -327,15 +328,4 @@ fn merge(files: &[PathBuf], json: bool, details: bool) -> anyhow::Result<ExitCod
         reports.push(report);
     }
     show(&Report::merge(reports)?, json, details)
-}
-
-fn replay(protocol: &str, file: &Path) -> anyhow::Result<ExitCode> {
-    let text =
-        std::fs::read_to_string(file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
-    let result = protocols::find(protocol)?.replay(&text);
-    // The error begins with line and column.
-    let (text, hash) = result.map_err(|error| anyhow::anyhow!("{}:{error}", file.display()))?;
-    print!("{text}");
-    eprintln!("trace hash {hash:016x}");
-    Ok(ExitCode::SUCCESS)
 }

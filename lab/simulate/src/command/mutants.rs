@@ -11,7 +11,7 @@ use synod_sim::mutants::Mutant;
 use synod_sim::swarm::RunOptionsError;
 
 use super::shard;
-use crate::protocols;
+use synod_store_sim::protocols;
 
 /// Find every mutant, and write the table
 #[derive(Args)]

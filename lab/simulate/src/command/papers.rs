@@ -18,7 +18,7 @@ use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::Recorder;
 
-use crate::protocols::{Plan, RAFT};
+use synod_store_sim::protocols::{Plan, RAFT};
 
 /// Write the tables and figures into a folder
 #[derive(Args)]

@@ -8,7 +8,7 @@ use synod_protocols::causal;
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::Recorder;
-use synod_simulate::protocols::{CAUSAL, World};
+use synod_store_sim::protocols::{CAUSAL, World};
 
 fn quiet_world(nodes: u64) -> World {
     let wishes = RunOptions {

@@ -7,7 +7,7 @@ use synod_sim::faults::FaultSet;
 use synod_sim::partition::Shape;
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::Recorder;
-use synod_simulate::protocols::RAFT;
+use synod_store_sim::protocols::RAFT;
 
 /// If a partition leaves a fully connected majority, it must decide within this.
 const ELECTIONS_MAX: u32 = 10;

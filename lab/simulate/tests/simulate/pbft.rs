@@ -6,7 +6,7 @@ use synod_core::NodeId;
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::Recorder;
-use synod_simulate::protocols::{PBFT, World};
+use synod_store_sim::protocols::{PBFT, World};
 
 fn wishes(liars: usize) -> RunOptions {
     RunOptions {

@@ -9,7 +9,7 @@ use synod_sim::disk::{Call, Effect, SimDisk, Trap};
 use synod_sim::swarm::{RunOptions, RunOptionsError};
 use synod_sim::trace::{self, Filter, Recorder};
 use synod_sim::world::CLUSTER;
-use synod_simulate::protocols::{RAFT, World};
+use synod_store_sim::protocols::{RAFT, World};
 use synod_wal::{Identity, Log, LogError, LogOptions};
 
 use crate::run_options;

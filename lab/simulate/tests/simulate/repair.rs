@@ -7,7 +7,7 @@ use synod_sim::family::Finality;
 use synod_sim::faults::{FaultKind, FaultSet};
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::Recorder;
-use synod_simulate::protocols::{Simulator, World};
+use synod_store_sim::protocols::{Simulator, World};
 
 const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -95,7 +95,7 @@ fn sweep(sim: &dyn Simulator) {
 macro_rules! tests {
     ($($name:ident: $simulator:ident,)*) => { $(
         mod $name {
-            use synod_simulate::protocols::$simulator;
+            use synod_store_sim::protocols::$simulator;
 
             /// The experiment of Alagappan et al. (FAST 2018): four entries on three members, damaged in all 4,096 ways.
             #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use synod_sim::disk::Call;
 use synod_sim::sweep::Proceed;
 use synod_sim::trace::Recorder;
-use synod_simulate::protocols::{self, BACKUP, MULTIPAXOS, PBFT, RAFT, Simulator};
+use synod_store_sim::protocols::{self, BACKUP, MULTIPAXOS, PBFT, RAFT, Simulator};
 
 use crate::run_options;
 

@@ -15,7 +15,6 @@ use synod_sim::family::{Family, Finality, Reads};
 use synod_sim::hunt::{self, Hit, Hunt};
 use synod_sim::mutants::Mutant;
 use synod_sim::report::Report;
-use synod_sim::script::{self, ScriptError};
 use synod_sim::swarm::{self, RunOptions, RunOptionsError};
 use synod_sim::sweep::{self, Proceed};
 use synod_sim::trace::Recorder;
@@ -87,9 +86,6 @@ pub trait Simulator: Sync {
 
     /// Searches for the first seed that finds a mutant.
     fn hunt(&self, hunt: &Hunt, mutant: &Mutant) -> Result<Option<Hit>, RunOptionsError>;
-
-    /// Runs a script; returns its effects and their hash, or the line that is wrong.
-    fn replay(&self, script: &str) -> Result<(String, u64), ScriptError>;
 }
 
 struct Of<F>(PhantomData<fn() -> F>);
@@ -172,13 +168,9 @@ impl<F: Family> Simulator for Of<F> {
     fn hunt(&self, hunt: &Hunt, mutant: &Mutant) -> Result<Option<Hit>, RunOptionsError> {
         hunt.hunt::<F, StoreSubject>(mutant)
     }
-
-    fn replay(&self, script: &str) -> Result<(String, u64), ScriptError> {
-        script::replay_with_hash(script, script::Runner::of::<F>())
-    }
 }
 
-// Statics, not constants: a constant's table of methods would be compiled in each crate that uses it.
+// Statics, to be read at run time only: a crate that evaluates one in a constant compiles all its methods again.
 
 /// Raft.
 pub static RAFT: &dyn Simulator = &Of::<families::RaftFamily>(PhantomData);
