@@ -84,6 +84,14 @@ mod tests {
         assert_eq!(in_turn(|| 7).await, Ok(7));
     }
 
+    /// Stored users may have such a hash, and newer releases of the `bcrypt` crate refuse it.
+    #[tokio::test]
+    async fn a_cost_of_one_digit_is_accepted() {
+        let hashed = bcrypt::hash("right", 4).expect("it is short enough").replacen("$04$", "$4$", 1);
+        assert!(hashed.contains("$4$") && is_bcrypt(hashed.as_bytes()));
+        assert_eq!(verify("right".to_owned(), Some(hashed.into()), 4).await, Ok(true));
+    }
+
     /// A password matches its own hash only; users without one, or with a damaged one, never match.
     #[tokio::test]
     async fn passwords_match_their_hash() {
