@@ -290,6 +290,8 @@ pub fn long_life<F: Family, S: Subject>(
         ("election_timeout", "10s"),
         ("election_jitter", "10s"),
         ("heartbeat", "1s"),
+        ("view_timeout", "10s"),
+        ("backup_timeout", "10s"),
         ("disk_stuck_after", "20s"),
         ("pre_vote", "on"),
         ("check_quorum", "on"),

@@ -120,3 +120,16 @@ fn the_power_fails_in_files_of_values() {
     let wanted = [Call::Create, Call::Write, Call::SyncData, Call::Remove];
     assert!(cut.is_superset(&wanted.into()), "{cut:?}");
 }
+
+/// The slow heartbeat of a long run suits every protocol's other timeouts.
+#[test]
+fn every_protocol_starts_a_long_run() {
+    let day = std::time::Duration::from_secs(86_400);
+    for simulator in synod_store_sim::protocols::ALL {
+        let plan = simulator.draw_long(1, day, day).expect("the options exist");
+        let mut world = simulator.world(1, plan, Recorder::default());
+        world.run_for(day / 1440);
+        assert!(world.events_handled() > 0);
+        assert_eq!(world.violation(), None, "{}", simulator.name());
+    }
+}
