@@ -379,3 +379,19 @@ fn an_interrupted_comparison_leaves_nothing() {
     assert_eq!(run.wait().code(), Some(1));
     assert_eq!((of_members(), std::fs::read_dir(data).expect("the folder").count()), (0, 0));
 }
+
+/// A member that refuses its flags ends the benchmark with its own message.
+#[test]
+fn a_member_that_exits_is_reported() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut command = std::process::Command::new(crate::common::SYNOD);
+    command
+        .args(["bench", "kube", "--members=1", "--member-flag=--bogus", "--data-dir"])
+        .arg(directory.path());
+    let output = command.output().expect("it runs");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && errors.contains("member 0 exited") && errors.contains("bogus"),
+        "{errors}"
+    );
+}

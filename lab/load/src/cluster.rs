@@ -109,12 +109,23 @@ impl Cluster {
         self.rig.find_leader(DEADLINE).await
     }
 
+    /// An error with the end of its log if a member has exited by itself.
+    fn check_running(&self) -> Result<()> {
+        for (at, member) in self.rig.members().iter().enumerate() {
+            if let Some(status) = member.take_exit() {
+                bail!("member {at} exited ({status}); its log ends:\n{}", member.log_tail(QUOTED_LINES));
+            }
+        }
+        Ok(())
+    }
+
     /// Waits until every running member has completed a put. After two minutes the error has the end of a member's log.
     pub(crate) async fn wait_until_served(&self) -> Result<()> {
         let deadline = Instant::now() + WAIT_MAX;
         let put = pb::PutRequest { key: "served".into(), ..pb::PutRequest::default() };
         for (at, member) in self.rig.members().iter().enumerate().filter(|(_, member)| member.is_running()) {
             while let Err(error) = call::<pb::PutResponse>(member.client, Method::Put, &put).await {
+                self.check_running()?;
                 if Instant::now() > deadline {
                     bail!(
                         "member {at} is not ready ({error:#}); its log ends:\n{}",

@@ -5,7 +5,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     KeyUsagePurpose,
@@ -44,9 +44,13 @@ impl Certificate {
         authority.distinguished_name.push(DnType::CommonName, "rig CA");
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        // Also for a machine whose clock was never set.
+        authority.not_before = rcgen::date_time_ymd(1970, 1, 1);
+        let not_before = authority.not_before;
         let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
 
         let mut leaf = CertificateParams::new([HOST.to_owned()])?;
+        leaf.not_before = not_before;
         leaf.distinguished_name.push(DnType::CommonName, "rig");
         // This group makes the holder an administrator of a Kubernetes API server in front of the cluster.
         leaf.distinguished_name.push(DnType::OrganizationName, "system:masters");
@@ -82,7 +86,8 @@ impl Security {
         if tls == Tls::None {
             return Ok(None);
         }
-        let certificate = Certificate::create(directory)?;
+        let certificate = Certificate::create(directory)
+            .with_context(|| format!("cannot create a certificate in {}", directory.display()))?;
         let identity = |side: &str| {
             [
                 format!("--{side}cert-file={}", certificate.file.display()),

@@ -86,8 +86,7 @@ impl Builder {
             members: Mutex::default(),
             ports: Mutex::default(),
             network: network.map(Arc::new),
-            security: Security::create(self.tls, &directory.join("tls"))
-                .context("cannot create a certificate")?,
+            security: Security::create(self.tls, &directory.join("tls"))?,
             program: self.program,
             name_prefix: self.name_prefix,
             directory,

@@ -175,7 +175,8 @@ fn answer(session: &mut Option<Session>, line: &str) -> Result<Value> {
 fn main() -> Result<()> {
     ensure!(
         std::env::args_os().len() == 1,
-        "synod-rig takes no arguments; it reads commands in JSON from standard input"
+        "synod-rig takes no arguments; it reads commands in JSON from standard input, one on each line, such as \
+         {{\"command\": \"create\", \"program\": \"synod\", \"members\": 3}}. bench/rig.py is its client"
     );
     let _supervisor = Supervisor::install()?;
     // Another thread reads, so that this one notices Ctrl-C while no command arrives.
