@@ -27,6 +27,10 @@ prove etcd_directory:
 oracles directory:
     .ci/oracles {{quote(directory)}}
 
+# How long the release build, the tests and a change of Raft take (docs/figures.md).
+build-times *parts:
+    bench/build-times {{parts}}
+
 # Format and lint, as CI does.
 lint:
     cargo fmt --all
