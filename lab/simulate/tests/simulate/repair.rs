@@ -74,15 +74,14 @@ fn named(status: &str) -> Option<Vec<u64>> {
 
 /// Runs the first seeds that draw the fault `decay`, with whatever other faults they draw.
 fn sweep(sim: &dyn Simulator) {
-    let count =
-        std::env::var("SYNOD_SEEDS").map_or(40, |count| count.parse().expect("SYNOD_SEEDS is a number"));
+    let count = crate::seeds(40);
     let options =
         RunOptions { faults: FaultSet::all(), safety: Duration::from_secs(15), ..RunOptions::default() };
     let decays = |seed: &u64| sim.draw(*seed, &options).is_ok_and(|plan| plan.faults.has(FaultKind::Decay));
     let (mut repaired, mut failures) = (0, 0);
-    for seed in (0..).filter(decays).take(count) {
+    for seed in (0..).filter(decays).take(count as usize) {
         let outcome = sim.run(seed, &options, Recorder::default()).expect("it was drawn");
-        repaired += outcome.counts.repaired as usize;
+        repaired += outcome.counts.repaired;
         if let Some(violation) = outcome.violation {
             println!("{}, seed {seed}: {violation:?}", sim.name());
             failures += 1;

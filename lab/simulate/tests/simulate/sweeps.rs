@@ -50,8 +50,8 @@ macro_rules! stories {
 
             /// A hundred seeds with all faults: no property is violated, and every healed core decides again.
             #[test]
-            fn a_hundred_seeds_of_everything() {
-                super::sweep(simulator(), "all", 0..100, 15);
+            fn all_faults() {
+                super::sweep(simulator(), "all", 0..crate::seeds(100), 15);
             }
 
             /// All machines lose power at once, repeatedly, with every kind of loss: nothing acknowledged is
