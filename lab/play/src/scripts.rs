@@ -25,7 +25,7 @@ pub(super) const GOLDEN: &[(&str, &str)] = golden! {
         "ballot-durable" "change-refused" "checkpoint" "forward" "gap" "highest" "leader-removed"
         "learner" "lease-read" "lease-transfer" "members-unprepared" "members" "own-disk" "parallel"
         "phases" "preempted" "probe" "promise-kept" "quorum-lost" "read-new-leader" "read-round"
-        "restart" "seal" "snapshot" "transfer";
+        "hint-under-lease" "restart" "seal" "snapshot" "transfer";
     "paxos":
         "accept-promises" "adopted" "ballots-of-a-life" "compacted" "crash-all" "duel-jitter" "duel"
         "gap" "grow" "highest-ballot" "large-batches" "learner-asks" "moves-on" "never-twice"
