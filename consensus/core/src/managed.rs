@@ -101,8 +101,10 @@ impl Level {
     pub const USERS: Level = Level(1);
     /// Beats for the failure detector; lease renewals in the log.
     pub const BEATS: Level = Level(2);
+    /// The identity and the digest of a history; compressed transfers of the state.
+    pub const HISTORIES: Level = Level(3);
     /// This release.
-    pub const CURRENT: Level = Level::BEATS;
+    pub const CURRENT: Level = Level::HISTORIES;
 }
 
 /// The attributes that a member publishes.
