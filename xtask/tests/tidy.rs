@@ -16,7 +16,7 @@ const GROUPS: [&str; 6] = ["consensus", "examples", "store", "lab", "cli", "xtas
 const DETERMINISTIC: [&str; 5] = ["synod-core", "synod-protocols", "synod-replica", "synod-node", "synod-kv"];
 
 /// Crates that reach files only through a `Disk`, which the simulator replaces.
-const ON_A_DISK: [&str; 1] = ["synod-values"];
+const ON_A_DISK: [&str; 2] = ["synod-values", "synod-wal"];
 
 /// Directories of the protocols' crate that are no protocol: what several of them are built on.
 const SHARED: &[&str] = &["flow"];

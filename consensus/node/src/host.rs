@@ -94,6 +94,10 @@ pub enum DiskEvent {
     Durable(Lsn),
     /// The log was truncated to the snapshot at this index, and all records up to this one are durable.
     Checkpointed(Index, Lsn),
+    /// The log waits for disk space.
+    LogFull,
+    /// The log continues after [`DiskEvent::LogFull`].
+    LogHasRoom,
     /// A snapshot was saved.
     Saved(SnapshotRef),
     /// A snapshot could not be saved; the log continues.

@@ -21,9 +21,10 @@
 //! | `changes`, `checks` | membership changes |
 //! | `arrival`, `succession`, `scaling`, `vacancy` | replacing members that lost their data, promoting learners, scaling |
 //! | `leases`, `handover`, `sessions`, `publishing` | one task each |
+//! | `workers` | what the log and the snapshots write, and what follows a failure |
 //! | `message` | what members send each other |
 //!
-//! It knows core and replica, and of the state machine only [`Application`].
+//! It knows core, replica and the log, and of the state machine only [`Application`].
 
 mod arrival;
 mod beat;
@@ -53,6 +54,7 @@ mod status;
 mod succession;
 mod vacancy;
 mod waiters;
+pub mod workers;
 
 pub use arrival::{Arrival, Past, PeerReport};
 pub use beat::Beat;

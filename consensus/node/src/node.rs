@@ -145,6 +145,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         match event {
             DiskEvent::Durable(upto) => self.replica.durable(now, upto),
             DiskEvent::Checkpointed(at, upto) => self.replica.checkpointed(now, at, upto),
+            DiskEvent::LogFull => self.seen.is_log_full = true,
+            DiskEvent::LogHasRoom => self.seen.is_log_full = false,
             DiskEvent::Saved(snapshot) => self.replica.saved(now, snapshot),
             DiskEvent::SaveFailed => self.replica.save_failed(),
             DiskEvent::Staged(from, transfer, upto) => self.replica.staged(from, transfer, upto),

@@ -25,6 +25,8 @@ pub struct NodeStatus {
     pub applied: u64,
     /// Whether its disk has completed no write for two election timeouts.
     pub is_disk_stalled: bool,
+    /// Whether writes wait or are refused for lack of disk space.
+    pub is_disk_full: bool,
     /// Whether it reaches neither a leader nor a quorum, and refuses requests that need one.
     pub is_isolated: bool,
     /// Whether it has had no coordinator for longer than a failover should take.
@@ -43,6 +45,7 @@ impl Default for NodeStatus {
             decided: 0,
             applied: 0,
             is_disk_stalled: false,
+            is_disk_full: false,
             is_isolated: false,
             lacks_leader: true,
             is_repairing: false,
@@ -70,6 +73,7 @@ pub(crate) struct StatusTracker {
     isolated_since: Option<Time>,
     /// The last durable record while later ones wait, and since when that has been so.
     waiting_for_disk: Option<(Lsn, Time)>,
+    pub(crate) is_log_full: bool,
     is_open: bool,
 }
 
@@ -146,6 +150,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             decided: protocol.decided.0,
             applied: self.replica.applied().0,
             is_disk_stalled: self.is_disk_stalled(now),
+            is_disk_full: self.seen.is_log_full,
         };
         let before = std::mem::replace(&mut self.seen.status, status);
         (self.seen.peers, self.seen.last) = (protocol.peers, protocol.last.0);

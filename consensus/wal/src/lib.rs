@@ -83,4 +83,4 @@ pub use scrub::Scrubber;
 pub use segment::Identity;
 pub use snapshot::Snapshots;
 pub use snapshot_file::{CHUNK_BYTES, SNAPSHOT_BYTES_MAX, SnapshotFile};
-pub use snapshot_writer::{Incoming, SnapshotWriter};
+pub use snapshot_writer::{Incoming, SYNCING_DIRECTORY, SnapshotWriter};

@@ -19,6 +19,9 @@ use crate::snapshot_file::{
 /// The bytes written between two syncs. The log's own syncs wait for them: for 30 ms with 8 MiB, for 3 ms with this much.
 const SYNC_EVERY_BYTES: u64 = 256 << 10;
 
+/// The action in the only [`LogError::Io`] of a snapshot that is fatal.
+pub const SYNCING_DIRECTORY: &str = "syncing the directory of";
+
 /// A snapshot that is being written; dropping it unfinished deletes it.
 ///
 /// Pass it to [`Frozen::write_to`](synod_core::Frozen::write_to), then call [`SnapshotWriter::finish`]. It is
@@ -137,7 +140,7 @@ impl SnapshotWriter {
         self.name.clear();
         self.disk
             .sync_dir()
-            .map_err(|error| LogError::io("syncing the directory of", self.disk.path(&name), error))?;
+            .map_err(|error| LogError::io(SYNCING_DIRECTORY, self.disk.path(&name), error))?;
         SnapshotFile::open(&self.disk, self.cluster, self.at)
     }
 

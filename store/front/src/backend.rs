@@ -152,6 +152,11 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// Whether this member's writes wait or are refused for lack of disk space.
+    fn is_disk_full(&self) -> bool {
+        false
+    }
+
     /// Whether this member's disk has stopped completing writes.
     fn is_disk_stalled(&self) -> bool {
         false

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use synod_core::{Lsn, NodeId};
 use synod_node::DiskEvent;
+use synod_node::workers::Step;
 
-use super::storage::Started;
 use super::{Event, Worker, World};
 use crate::family::Family;
 use crate::faults::Cue;
@@ -26,19 +26,21 @@ impl<F: Family, S: Subject> World<F, S> {
         let Some(running) = &mut node.running else { return };
         let slow = if node.slow_until > now { node.slow } else { Duration::ZERO };
         let done = (now + latency + slow).max(node.stuck_until);
-        if running.storage.start_snapshot() == Started::Busy {
+        if running.storage.start_snapshot() {
             self.events.push(done + latency, Event::SnapshotDone { node: id, life });
         }
         if !running.storage.has_log_work() || running.waits_for_room {
             return;
         }
-        match running.storage.start_log() {
-            Ok(Started::Idle) => {}
-            Ok(Started::Busy) => {
+        let step = running.storage.start_log();
+        node.kept = running.storage.kept();
+        match step {
+            Ok(Step::Busy) => {
                 running.mark_due = true;
                 self.events.push(done, Event::LogDone { node: id, life });
             }
-            Ok(Started::NoRoom) => {
+            // A worker with jobs is idle at once only after it has found room, which the node must hear.
+            Ok(Step::NoRoom | Step::Idle) => {
                 running.waits_for_room = true;
                 self.events.push(now + self.plan.election / 10, Event::LogRetry { node: id, life });
             }
@@ -51,7 +53,22 @@ impl<F: Family, S: Subject> World<F, S> {
         let node = self.node(id);
         let Some(running) = node.running.as_mut().filter(|_| node.life == life) else { return };
         running.waits_for_room = false;
+        self.report_late_events(id, life);
         self.start_workers(id);
+    }
+
+    /// Passes on what the log worker has reported between two steps.
+    fn report_late_events(&mut self, id: NodeId, life: u64) {
+        if self.node(id).running.as_mut().is_none_or(|running| running.storage.events().is_empty()) {
+            return;
+        }
+        match self.paused(id) {
+            Some(until) => {
+                let resumed = super::turn_after_pause(until, super::Waits::Disk);
+                self.events.push(resumed, Event::LogRetry { node: id, life });
+            }
+            None => self.report_events(id, life),
+        }
     }
 
     pub(super) fn disk_done(&mut self, id: NodeId, life: u64, worker: Worker) {
@@ -67,14 +84,21 @@ impl<F: Family, S: Subject> World<F, S> {
             };
             return self.events.push(super::turn_after_pause(until, super::Waits::Disk), event);
         }
-        let mut notices = Vec::new();
         let result = match worker {
-            Worker::Log => running.storage.finish_log(&mut notices),
-            Worker::Snapshot => running.storage.finish_snapshot(&mut notices),
+            Worker::Log => running.storage.finish_log(),
+            Worker::Snapshot => running.storage.finish_snapshot(),
         };
         if let Err(error) = result {
             return self.disk_failed(id, &error);
         }
+        self.report_events(id, life);
+    }
+
+    /// Passes the workers' reports to the node.
+    fn report_events(&mut self, id: NodeId, life: u64) {
+        let (now, node) = (self.now, &mut self.nodes[id.0 as usize - 1]);
+        let Some(running) = &mut node.running else { return };
+        let notices = std::mem::take(running.storage.events());
         node.kept = running.storage.kept();
         if node.disk.died_at().is_some() {
             return self.disk_failed_with(id, "the power is off");
@@ -104,7 +128,11 @@ impl<F: Family, S: Subject> World<F, S> {
                     self.recorder.note(now, Some(id), || TraceKind::Note(format!("received {snapshot:?}")));
                     installed = true;
                 }
-                DiskEvent::SaveFailed | DiskEvent::Staged(..) | DiskEvent::StageFailed(..) => {}
+                DiskEvent::LogFull
+                | DiskEvent::LogHasRoom
+                | DiskEvent::SaveFailed
+                | DiskEvent::Staged(..)
+                | DiskEvent::StageFailed(..) => {}
             }
             running.member.disk(own, notice);
         }
@@ -130,8 +158,9 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         let marked = running.storage.mark();
         node.kept = running.storage.kept();
-        if let Err(error) = marked {
-            self.disk_failed(id, &error);
+        match marked {
+            Ok(()) => self.report_late_events(id, life),
+            Err(error) => self.disk_failed(id, &error),
         }
     }
 }

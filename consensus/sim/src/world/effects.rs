@@ -285,12 +285,12 @@ impl<F: Family, S: Subject> World<F, S> {
         let mut effects = std::mem::take(&mut self.effects);
         let queued_max = self.plan.unsynced_bytes_max / WRITE_BYTES_MIN + QUEUE_SLACK;
         if let Some(running) = &mut self.node(id).running {
-            running.storage.log_jobs.extend(effects.log.drain(..));
+            running.storage.log.queue(&mut effects.log);
             running.storage.snapshot_jobs.extend(effects.snapshots.drain(..));
             if let Some((at, written)) = effects.applied.take() {
                 running.storage.note_applied(at, written);
             }
-            if running.storage.log_jobs.len() > queued_max {
+            if running.storage.log.queued().len() > queued_max {
                 self.broken((
                     "memory is bounded",
                     format!("{id:?} queues over {queued_max} writes for its disk"),

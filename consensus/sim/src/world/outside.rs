@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use synod_core::{CommandId, Index, Lsn, Members, NodeId, Protocol, Refusal, SnapshotRef};
+use synod_node::workers::{LogJob, SnapshotJob};
 use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report};
 use synod_replica::{Io, Packet, Piece};
 
-use super::storage::{LogJob, SnapshotJob};
 use crate::machine::{Auditable, Audited, FrozenAudited, digest};
 
 /// A simulated client and the number of its operation; `None` for an operator.
@@ -35,8 +35,8 @@ pub(crate) enum Reported {
 
 /// The effects of a flush, by lane.
 pub(crate) struct Effects<P: Protocol, M: Auditable> {
-    pub(crate) log: Vec<LogJob<P>>,
-    pub(crate) snapshots: Vec<SnapshotJob<M::Frozen>>,
+    pub(crate) log: Vec<LogJob<P::Record>>,
+    pub(crate) snapshots: Vec<SnapshotJob<FrozenAudited<M::Frozen>>>,
     pub(crate) envelopes: Vec<(NodeId, Envelope<P::Message>)>,
     pub(crate) answers: Vec<Answered<M::Reply>>,
     pub(crate) reports: Vec<Reported>,
@@ -114,11 +114,11 @@ impl<P: Protocol, M: Auditable> Callers for Effects<P, M> {
 
 impl<P: Protocol, M: Auditable> Io<P, Audited<M>> for Effects<P, M> {
     fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn) {
-        self.log.push(LogJob::Records(std::mem::take(records), upto));
+        self.log.push(LogJob::Append(std::mem::take(records), upto));
     }
 
     fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<P::Record>, upto: Lsn) {
-        self.log.push(LogJob::Checkpoint(snapshot.clone(), records, upto));
+        self.log.push(LogJob::Checkpoint(snapshot.at, records, upto));
     }
 
     fn begin_checkpoint(&mut self) -> bool {
@@ -127,7 +127,7 @@ impl<P: Protocol, M: Auditable> Io<P, Audited<M>> for Effects<P, M> {
     }
 
     fn finish_checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<P::Record>) {
-        self.log.push(LogJob::FinishCheckpoint(snapshot.clone(), records));
+        self.log.push(LogJob::FinishCheckpoint(snapshot.at, records));
     }
 
     fn send(&mut self, to: NodeId, packet: Packet<P::Message>) {

@@ -14,7 +14,8 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
 use parking_lot::Mutex;
-use synod_core::{Awaiting, Index, Lsn};
+use synod_core::{Index, Lsn};
+use synod_node::workers::{AppliedNote, AppliedTracker};
 
 const NAME: &str = "applied";
 /// The index, the log's next sequence number, and the CRC-32C of both.
@@ -25,12 +26,7 @@ pub struct AppliedFile(Mutex<State>);
 
 struct State {
     file: File,
-    /// Indexes applied by records that are not durable yet.
-    waiting: Awaiting<Index>,
-    durable: Lsn,
-    /// The log's next sequence number at its last sync.
-    sequence: u64,
-    noted: Index,
+    tracker: AppliedTracker,
     /// Whether a write has failed, so that only the first failure is logged.
     failed: bool,
 }
@@ -50,8 +46,8 @@ impl AppliedFile {
             .mode(0o600)
             .open(directory.join(NAME))?;
         let at = position(&file, sequence);
-        let (waiting, durable) = (Awaiting::default(), Lsn::ZERO);
-        let state = State { file, waiting, durable, sequence, noted: at, failed: false };
+        let tracker = AppliedTracker::new(AppliedNote { at, sequence }, sequence);
+        let state = State { file, tracker, failed: false };
         Ok((AppliedFile(Mutex::new(state)), at))
     }
 
@@ -73,15 +69,17 @@ impl AppliedFile {
     /// The state machine has applied up to `at`, by records up to `written`.
     pub(crate) fn applied(&self, at: Index, written: Lsn) {
         let mut state = self.0.lock();
-        state.waiting.push(written, at);
-        state.note();
+        if let Some(note) = state.tracker.applied(at, written) {
+            state.write(note);
+        }
     }
 
     /// Records up to `upto` are durable, and the log continues with `sequence`.
     pub(crate) fn durable(&self, upto: Lsn, sequence: u64) {
         let mut state = self.0.lock();
-        (state.durable, state.sequence) = (upto, sequence);
-        state.note();
+        if let Some(note) = state.tracker.durable(upto, sequence) {
+            state.write(note);
+        }
     }
 
     /// Syncs the file, for a clean shutdown.
@@ -92,19 +90,13 @@ impl AppliedFile {
 
     /// The highest index whose records are all durable.
     pub(crate) fn noted(&self) -> Index {
-        self.0.lock().noted
+        self.0.lock().tracker.note().at
     }
 }
 
 impl State {
-    fn note(&mut self) {
-        let mut newest = None;
-        while let Some(at) = self.waiting.pop(self.durable) {
-            newest = Some(at);
-        }
-        let Some(at) = newest else { return };
-        self.noted = at;
-        if let Err(error) = self.file.write_all_at(&encode(at, self.sequence), 0)
+    fn write(&mut self, note: AppliedNote) {
+        if let Err(error) = self.file.write_all_at(&encode(note.at, note.sequence), 0)
             && !std::mem::replace(&mut self.failed, true)
         {
             tracing::warn!(%error, file = NAME, "cannot record the applied index; it will be recorded with the next log write");

@@ -1,12 +1,6 @@
-//! The member's disk threads: one owns the log, one writes snapshots.
+//! The member's disk threads, one for each of the [workers](synod_node::workers), with their queues and metrics.
 //!
-//! The log's thread takes everything queued, encodes it, and makes it durable with one write and one sync (group
-//! commit). Then it reports the durable position to the node, and sends the messages that had to wait for that. One
-//! sync is in flight at a time, and records that arrive meanwhile form the next batch. Snapshots have their own thread,
-//! so that a sync never waits for one.
-//!
-//! A failed write or sync is final (see [`synod_wal::LogError::is_fatal`]): the thread reports it and ends, and nothing
-//! is acknowledged any more. A snapshot without enough disk space is reported, and retried when the next one is due.
+//! After a worker's error its thread reports it and ends, and nothing is acknowledged any more.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -15,18 +9,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use synod_core::{Frozen, Index, Lsn, NodeId, Wire};
+use synod_core::{Frozen, Index, Lsn, Wire};
 use synod_net::{Histogram, priority};
 use synod_node::DiskEvent;
-use synod_replica::{Piece, TransferId};
-use synod_wal::{Incoming, LogError, OutlinedLog, Snapshots, Superseded};
+use synod_node::workers::{LogHost, LogJob, LogProgress, LogWorker, SnapshotJob, SnapshotWorker, Step};
+use synod_replica::Piece;
+use synod_wal::{LogError, OutlinedLog, Superseded};
 
 use super::applied::AppliedFile;
 use super::inbox::{Event, Inbox};
 use super::queue::{Queue, Woken};
 
-/// Bytes of records that are collected for one sync.
-const UNSYNCED_BYTES_MAX: usize = 64 << 20;
+/// The pause between two attempts to write to a full disk.
+const ROOM_RETRY: Duration = Duration::from_millis(100);
 /// After this idle time, the log writes the proof that its last batch was durable.
 const IDLE: Duration = Duration::from_millis(300);
 
@@ -34,38 +29,9 @@ const IDLE: Duration = Duration::from_millis(300);
 /// this niceness leaves the thread a quarter of a contended core.
 const SAVER_NICENESS: i32 = 5;
 
-/// Sends a message that has waited for the disk.
-type DeferredSend = Box<dyn FnOnce() + Send>;
-
-/// A job for the log's thread.
-enum LogJob<R> {
-    Append {
-        records: Vec<R>,
-        upto: Lsn,
-    },
-    Checkpoint {
-        at: Index,
-        records: Vec<R>,
-        upto: Lsn,
-    },
-    BeginCheckpoint,
-    FinishCheckpoint {
-        at: Index,
-        records: Vec<R>,
-    },
-    /// Runs once everything before it is durable.
-    Then(DeferredSend),
-}
-
 /// A job for the snapshot thread.
-enum SnapshotJob<F> {
-    Save {
-        at: Index,
-        frozen: F,
-    },
-    Stage(Piece),
-    /// Deletes old files, which can take longer than a sync should wait.
-    Remove(Superseded),
+enum BackgroundJob<F> {
+    Snapshot(SnapshotJob<F>),
     /// Any other write that the event loop must not wait for.
     Run(Box<dyn FnOnce() + Send>),
 }
@@ -76,7 +42,7 @@ pub(crate) struct DiskThreads<R, F> {
     /// Jobs to be passed to the log's thread by the next [`DiskThreads::begin`].
     gathered: Vec<LogJob<R>>,
     applied: Arc<AppliedFile>,
-    snapshots: Arc<Queue<SnapshotJob<F>>>,
+    snapshots: Arc<Queue<BackgroundJob<F>>>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -95,24 +61,23 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
     ) -> std::io::Result<Self> {
         let applied = Arc::new(applied);
         let (log_queue, snapshot_queue) = (Arc::new(Queue::default()), Arc::new(Queue::default()));
-        let snapshots = log.snapshots();
+        let worker = SnapshotWorker::new(log.snapshots());
         let mut log_keeper = LogKeeper {
-            log,
             applied: applied.clone(),
             dirs: dirs.into_iter().collect(),
-            queue: log_queue.clone(),
             snapshots: snapshot_queue.clone(),
             inbox: inbox.clone(),
             numbers: numbers.clone(),
-            durable: Lsn::ZERO,
+            started: Instant::now(),
             last_syncs: Default::default(),
         };
         log_keeper.measure();
-        let panicked = inbox.clone();
-        let mut saver = Saver { snapshots, queue: snapshot_queue.clone(), inbox, numbers, incoming: None };
+        let (panicked, jobs) = (inbox.clone(), log_queue.clone());
+        let mut saver = Saver { worker, queue: snapshot_queue.clone(), inbox, numbers };
         let thread = |role: &str| std::thread::Builder::new().name(format!("{role}-{name}"));
         let threads = vec![
-            thread("log").spawn(guarded(panicked.clone(), move || log_keeper.run()))?,
+            thread("log")
+                .spawn(guarded(panicked.clone(), move || log_keeper.run(LogWorker::new(log), &jobs)))?,
             thread("snap").spawn(guarded(panicked, move || {
                 priority::lower(SAVER_NICENESS);
                 saver.run();
@@ -123,7 +88,7 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
 
     /// Appends records with the next [`DiskThreads::begin`]; `Durable(upto)` follows.
     pub(crate) fn append(&mut self, records: Vec<R>, upto: Lsn) {
-        self.gathered.push(LogJob::Append { records, upto });
+        self.gathered.push(LogJob::Append(records, upto));
     }
 
     /// Records for a restart that the state machine has applied up to `at`, by records up to `written`.
@@ -139,7 +104,7 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
     /// Truncates the log to the saved snapshot at `at`, with the next [`DiskThreads::begin`]; `Checkpointed(at, upto)`
     /// follows.
     pub(crate) fn checkpoint(&mut self, at: Index, records: Vec<R>, upto: Lsn) {
-        self.gathered.push(LogJob::Checkpoint { at, records, upto });
+        self.gathered.push(LogJob::Checkpoint(at, records, upto));
     }
 
     /// Records appended from now on survive the truncation to the snapshot that is being taken.
@@ -150,7 +115,7 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
     /// Truncates the log to the saved snapshot at `at`; `records` replace everything before
     /// [`DiskThreads::begin_checkpoint`]. `Checkpointed(at, ..)` follows, if there is enough disk space.
     pub(crate) fn finish_checkpoint(&mut self, at: Index, records: Vec<R>) {
-        self.gathered.push(LogJob::FinishCheckpoint { at, records });
+        self.gathered.push(LogJob::FinishCheckpoint(at, records));
     }
 
     /// Passes the collected jobs to the log's thread, with a single wake-up.
@@ -160,20 +125,20 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
 
     /// Writes a snapshot; `Saved` or `SaveFailed` follows.
     pub(crate) fn save(&self, at: Index, frozen: F) {
-        self.snapshots.push(SnapshotJob::Save { at, frozen });
+        self.snapshots.push(BackgroundJob::Snapshot(SnapshotJob::Save(at, frozen)));
     }
 
     /// Writes a chunk of a peer's snapshot; `Staged`, `Installed` or `StageFailed` follows.
     pub(crate) fn stage(&self, piece: Piece) {
-        self.snapshots.push(SnapshotJob::Stage(piece));
+        self.snapshots.push(BackgroundJob::Snapshot(SnapshotJob::Stage(piece)));
     }
 
     /// Runs `work` on the snapshot thread, in order.
     pub(crate) fn in_background(&self, work: impl FnOnce() + Send + 'static) {
-        self.snapshots.push(SnapshotJob::Run(Box::new(work)));
+        self.snapshots.push(BackgroundJob::Run(Box::new(work)));
     }
 
-    /// Completes all jobs, then stops both threads.
+    /// Completes all jobs for which there is disk space, then stops both threads.
     pub(crate) fn finish(mut self) {
         self.begin();
         self.log.close();
@@ -229,144 +194,64 @@ impl Default for DiskNumbers {
 }
 
 /// The log's thread.
-struct LogKeeper<R, F, W> {
-    log: OutlinedLog<R>,
+struct LogKeeper<F, W> {
     applied: Arc<AppliedFile>,
     dirs: BTreeSet<PathBuf>,
-    queue: Arc<Queue<LogJob<R>>>,
-    snapshots: Arc<Queue<SnapshotJob<F>>>,
+    snapshots: Arc<Queue<BackgroundJob<F>>>,
     inbox: Arc<Inbox<W>>,
     numbers: Arc<DiskNumbers>,
-    /// The last durable record.
-    durable: Lsn,
+    /// When the current step began.
+    started: Instant,
     last_syncs: [Duration; 3],
 }
 
-impl<R: Wire, F, W> LogKeeper<R, F, W> {
-    fn run(&mut self) {
-        let mut jobs = Vec::new();
-        let mut marked = true;
+impl<F, W> LogKeeper<F, W> {
+    fn run<R: Wire>(&mut self, mut worker: LogWorker<R>, queue: &Queue<LogJob<R>>) {
+        if let Err(error) = self.drive(&mut worker, queue) {
+            return report_failure(&self.inbox, &error);
+        }
+        if let Err(error) = worker.close(self) {
+            tracing::error!(%error, "the log could not be closed cleanly");
+        }
+        self.applied.sync();
+    }
+
+    /// Runs until the queue is closed.
+    fn drive<R: Wire>(
+        &mut self,
+        worker: &mut LogWorker<R>,
+        queue: &Queue<LogJob<R>>,
+    ) -> Result<(), LogError> {
+        let (mut jobs, mut patience) = (Vec::new(), None);
         loop {
-            let patience = (!marked).then_some(IDLE);
-            let result = match self.queue.take(&mut jobs, patience) {
-                Woken::Work => {
-                    marked = false;
-                    self.work(&mut jobs)
-                }
-                Woken::Idle => {
-                    marked = true;
+            match queue.take(&mut jobs, patience) {
+                Woken::Closed => return Ok(()),
+                Woken::Idle if worker.is_idle() => {
                     self.measure();
-                    self.log.note_applied(self.applied.noted());
-                    match self.log.mark() {
-                        // The additional proof does not fit on the disk; nothing is lost without it.
-                        Err(LogError::NoSpace { .. }) => Ok(()),
-                        other => other,
-                    }
+                    worker.mark(self)?;
+                    patience = None;
+                    continue;
                 }
-                Woken::Closed => {
-                    self.log.note_applied(self.applied.noted());
-                    if let Err(error) = self.log.close() {
-                        tracing::error!(%error, "the log could not be closed cleanly");
-                    }
-                    self.applied.sync();
-                    return;
-                }
-            };
-            if let Err(error) = result {
-                tracing::error!(%error, "the log has failed: no further writes will be acknowledged");
-                let _ = self.inbox.push(Event::DiskFailed(error.to_string()));
-                return;
+                Woken::Work | Woken::Idle => worker.queue(&mut jobs),
             }
-        }
-    }
-
-    fn work(&mut self, jobs: &mut Vec<LogJob<R>>) -> Result<(), LogError> {
-        let mut reached = None;
-        let mut promised = Vec::new();
-        for job in jobs.drain(..) {
-            match job {
-                LogJob::BeginCheckpoint => match self.log.begin_checkpoint() {
-                    Err(LogError::NoSpace { .. }) => {
-                        tracing::warn!(
-                            "not enough disk space to rotate the log; continuing with the current segment"
-                        )
+            patience = Some(IDLE);
+            while !worker.is_idle() {
+                self.started = Instant::now();
+                match worker.start(self)? {
+                    Step::Idle => {}
+                    Step::Busy => {
+                        self.numbers.log_bytes.store(worker.log().statistics().bytes, Ordering::Relaxed);
+                        worker.finish(self)?;
                     }
-                    other => other?,
-                },
-                LogJob::FinishCheckpoint { at, records } => match self.log.finish_checkpoint(at, &records) {
-                    Err(error @ LogError::NoSpace { .. }) => {
-                        tracing::warn!(%error, "log rotation is postponed")
+                    Step::NoRoom if queue.is_closed() => return Ok(()),
+                    Step::NoRoom => {
+                        std::thread::sleep(ROOM_RETRY);
+                        patience = Some(Duration::ZERO);
+                        break;
                     }
-                    other => {
-                        if let Some(superseded) = other? {
-                            self.snapshots.push(SnapshotJob::Remove(superseded));
-                            self.measure();
-                            self.report(DiskEvent::Checkpointed(at, self.durable));
-                        }
-                    }
-                },
-                LogJob::Then(what) => promised.push(what),
-                LogJob::Append { records, upto } => {
-                    for record in &records {
-                        self.log.append(record)?;
-                    }
-                    reached = Some(upto);
-                    if self.log.pending_bytes() >= UNSYNCED_BYTES_MAX {
-                        self.sync()?;
-                        self.reached(upto, std::mem::take(&mut promised));
-                        reached = None;
-                    }
-                }
-                LogJob::Checkpoint { at, records, upto } => {
-                    // It replaces everything appended before it, and makes its own records durable.
-                    let superseded = self.log.checkpoint(at, &records)?;
-                    self.snapshots.push(SnapshotJob::Remove(superseded));
-                    self.measure();
-                    self.note_durable(upto);
-                    self.report(DiskEvent::Checkpointed(at, upto));
-                    reached = None;
                 }
             }
         }
-        match reached {
-            Some(upto) => {
-                self.sync()?;
-                self.reached(upto, promised);
-            }
-            None => promised.into_iter().for_each(|send| send()),
-        }
-        Ok(())
-    }
-
-    /// Every record up to `upto` is durable. The node hears it before the messages leave: otherwise their answers could
-    /// overtake the report, and elect a candidate that does not know its own vote to be durable.
-    fn reached(&mut self, upto: Lsn, promised: Vec<DeferredSend>) {
-        if promised.is_empty() {
-            // No message waits, so the note for a restart is ready before the node answers clients.
-            self.note_durable(upto);
-            return self.inbox.durable(upto);
-        }
-        self.inbox.durable(upto);
-        promised.into_iter().for_each(|send| send());
-        // Last, as it may write a file.
-        self.note_durable(upto);
-    }
-
-    fn note_durable(&mut self, upto: Lsn) {
-        self.durable = upto;
-        self.applied.durable(upto, self.log.next_sequence());
-    }
-
-    fn sync(&mut self) -> Result<(), LogError> {
-        self.numbers.log_bytes.fetch_add(self.log.pending_bytes() as u64, Ordering::Relaxed);
-        self.log.note_applied(self.applied.noted());
-        let started = Instant::now();
-        self.log.sync()?;
-        let (took, [_, second, third]) = (started.elapsed(), self.last_syncs);
-        self.numbers.log_sync.observe(took);
-        self.last_syncs = [second, third, took];
-        self.numbers.sync_micros.store(took.min(second).min(third).as_micros() as u64, Ordering::Relaxed);
-        Ok(())
     }
 
     /// Measures the size of the files. It is informative only, so unreadable files count as empty.
@@ -376,21 +261,54 @@ impl<R: Wire, F, W> LogKeeper<R, F, W> {
             entries.filter_map(|entry| entry.metadata().ok()).filter(|it| it.is_file()).map(|it| it.len());
         self.numbers.directory_bytes.store(bytes.sum(), Ordering::Relaxed);
     }
+}
 
-    fn report(&self, notice: DiskEvent) {
-        // The node may have ended.
-        let _ = self.inbox.push(Event::Disk(notice));
+impl<F, W> LogHost for LogKeeper<F, W> {
+    fn report(&mut self, event: DiskEvent) {
+        match event {
+            DiskEvent::Durable(upto) => self.inbox.durable(upto),
+            // The node may have ended.
+            event => _ = self.inbox.push(Event::Disk(event)),
+        }
     }
+
+    fn remove(&mut self, files: Superseded) {
+        self.snapshots.push(BackgroundJob::Run(Box::new(|| {
+            if let Err(error) = files.remove() {
+                tracing::warn!(%error, "cannot delete old files; they remain until the next start");
+            }
+        })));
+        self.measure();
+    }
+
+    fn applied(&self) -> Index {
+        self.applied.noted()
+    }
+
+    fn durable(&mut self, upto: Lsn, sequence: u64) {
+        self.applied.durable(upto, sequence);
+    }
+
+    fn progress(&mut self, progress: LogProgress) {
+        let LogProgress::Batch(_) = progress else { return };
+        let (took, [_, second, third]) = (self.started.elapsed(), self.last_syncs);
+        self.numbers.log_sync.observe(took);
+        self.last_syncs = [second, third, took];
+        self.numbers.sync_micros.store(took.min(second).min(third).as_micros() as u64, Ordering::Relaxed);
+    }
+}
+
+fn report_failure<W>(inbox: &Inbox<W>, error: &LogError) {
+    tracing::error!(%error, "the log has failed: no further writes will be acknowledged");
+    let _ = inbox.push(Event::DiskFailed(error.to_string()));
 }
 
 /// The snapshot thread.
 struct Saver<F, W> {
-    snapshots: Snapshots,
-    queue: Arc<Queue<SnapshotJob<F>>>,
+    worker: SnapshotWorker,
+    queue: Arc<Queue<BackgroundJob<F>>>,
     inbox: Arc<Inbox<W>>,
     numbers: Arc<DiskNumbers>,
-    /// The snapshot that a peer is sending.
-    incoming: Option<(NodeId, TransferId, Incoming)>,
 }
 
 impl<F: Frozen, W> Saver<F, W> {
@@ -398,74 +316,25 @@ impl<F: Frozen, W> Saver<F, W> {
         let mut jobs = Vec::new();
         while let Woken::Work = self.queue.take(&mut jobs, None) {
             for job in jobs.drain(..) {
-                let notice = match job {
-                    SnapshotJob::Save { at, frozen } => self.save(at, frozen).unwrap_or_else(|error| {
-                        tracing::error!(%error, "cannot save a snapshot; retrying");
-                        DiskEvent::SaveFailed
-                    }),
-                    SnapshotJob::Stage(piece) => {
-                        let (from, transfer) = (piece.from, piece.transfer);
-                        self.stage(piece).unwrap_or_else(|error| {
-                            tracing::error!(peer = %from, %error, "cannot receive a peer's snapshot");
-                            self.incoming = None;
-                            DiskEvent::StageFailed(from, transfer)
-                        })
-                    }
-                    SnapshotJob::Run(work) => {
-                        work();
-                        continue;
-                    }
-                    SnapshotJob::Remove(superseded) => {
-                        if let Err(error) = superseded.remove() {
-                            tracing::warn!(%error, "cannot delete old files; they remain until the next start");
-                        }
-                        continue;
-                    }
-                };
-                let _ = self.inbox.push(Event::Disk(notice));
+                let started = Instant::now();
+                match job {
+                    BackgroundJob::Run(work) => work(),
+                    BackgroundJob::Snapshot(job) => match self.worker.run(job) {
+                        Ok(event) => self.report(event, started.elapsed()),
+                        Err(error) => return report_failure(&self.inbox, &error),
+                    },
+                }
             }
         }
     }
 
-    fn save(&self, at: Index, frozen: F) -> std::io::Result<DiskEvent> {
-        let started = Instant::now();
-        let mut writer = self.snapshots.create(at)?;
-        frozen.save(at, &mut writer)?;
-        let file = writer.finish()?;
-        self.numbers.snapshot_save.observe(started.elapsed());
-        tracing::info!(
-            index = at.0,
-            bytes = file.bytes(),
-            took_ms = started.elapsed().as_millis() as u64,
-            "saved snapshot"
-        );
-        Ok(DiskEvent::Saved(file.to_ref()))
-    }
-
-    fn stage(&mut self, piece: Piece) -> Result<DiskEvent, LogError> {
-        let (from, transfer) = (piece.from, piece.transfer);
-        if piece.offset == 0 {
-            self.incoming = None;
-            self.incoming = Some((from, transfer, self.snapshots.receive(piece.at, piece.total)?));
+    fn report(&self, event: DiskEvent, took: Duration) {
+        if let DiskEvent::Saved(snapshot) = &event {
+            self.numbers.snapshot_save.observe(took);
+            let took_ms = took.as_millis() as u64;
+            tracing::info!(index = snapshot.at.0, bytes = snapshot.bytes, took_ms, "saved snapshot");
         }
-        let current = self.incoming.take_if(|(who, which, _)| *who == from && *which == transfer);
-        let Some((_, _, mut incoming)) = current else {
-            let what = "a chunk arrived without the start of its snapshot".to_owned();
-            return Err(LogError::NotAsSent { at: piece.at, what });
-        };
-        incoming.append(piece.offset, &piece.data)?;
-        match piece.sum {
-            Some(sum) => {
-                let file = incoming.finish(sum)?;
-                tracing::info!(index = piece.at.0, bytes = file.bytes(), %from, "received a peer's snapshot");
-                Ok(DiskEvent::Installed(from, transfer, file.to_ref()))
-            }
-            None => {
-                let upto = incoming.received();
-                self.incoming = Some((from, transfer, incoming));
-                Ok(DiskEvent::Staged(from, transfer, upto))
-            }
-        }
+        let _ = self.inbox.push(Event::Disk(event));
     }
 }
 

@@ -3,6 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
+use synod_core::NodeId;
 use synod_wal::sim_disk::{Loss, SimDisk};
 use synod_wal::{Identity, Log, LogOptions};
 

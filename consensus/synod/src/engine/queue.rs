@@ -53,6 +53,11 @@ impl<T> Queue<T> {
         }
     }
 
+    /// Whether no more jobs will come.
+    pub(super) fn is_closed(&self) -> bool {
+        self.state.lock().closed
+    }
+
     pub(super) fn close(&self) {
         self.state.lock().closed = true;
         self.work.notify_one();

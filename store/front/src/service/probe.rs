@@ -116,6 +116,9 @@ impl<B: Backend> Service<B> {
     /// Checks a read at the strongest level of the protocol.
     async fn readable(&self) -> Result<(), Status> {
         // A follower can still read for a while, but soon falls behind.
+        if self.backend.is_disk_full() {
+            return Err(Status::new(Code::Unavailable, "synod: the disk of this member is full"));
+        }
         if self.backend.is_disk_stalled() {
             return Err(Status::new(Code::Unavailable, "synod: the disk of this member has stalled"));
         }

@@ -219,6 +219,10 @@ impl Backend for Handle {
         self.0.backup.get().map(|backup| backup.health.lock().to_string())
     }
 
+    fn is_disk_full(&self) -> bool {
+        self.engine().status().is_disk_full
+    }
+
     fn is_disk_stalled(&self) -> bool {
         self.engine().status().is_disk_stalled
     }

@@ -36,6 +36,8 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         gauge "synod_proposals_in_flight" = shared.admission.pending();
         /// Whether the disk has completed no write for two election timeouts. 1 if so, 0 otherwise.
         gauge "synod_disk_stalled" = flag(status.is_disk_stalled);
+        /// Whether writes wait or are refused for lack of disk space. 1 if so, 0 otherwise.
+        gauge "synod_disk_full" = flag(status.is_disk_full);
         /// Whether this member reaches neither a leader nor a quorum. 1 if so, 0 otherwise.
         gauge "synod_isolated" = flag(status.is_isolated);
         /// How often this member has suspected its leader.
