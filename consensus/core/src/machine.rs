@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::command::Command;
+use crate::repair::LogNeed;
 use crate::stamp::Stamp;
 use crate::types::Index;
 
@@ -103,6 +104,16 @@ pub trait Tuning {
     /// Whether a snapshot would free much disk space now, although few commands came since the last. True once for each
     /// such occasion.
     fn wants_snapshot(&mut self) -> bool;
+
+    /// Whether damage to the machine's own files is a reason to keep the log and the last snapshot.
+    fn log_need(&self) -> LogNeed {
+        LogNeed::None
+    }
+
+    /// Whether the snapshot that was just saved at `at` refers to damaged data of which the log may have a copy.
+    fn refers_to_damage(&self, _at: Index) -> bool {
+        false
+    }
 }
 
 /// What a [`Machine`] with replies `R` and snapshots `F` needs for protocols without a total order.

@@ -111,6 +111,17 @@ impl<R> Salvage<R> {
     }
 }
 
+/// How much a state machine with damaged files of its own needs those that a new snapshot would replace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogNeed {
+    /// Nothing is missing.
+    None,
+    /// Data is missing, and a search has not found it there. Routine snapshots are postponed.
+    Precaution,
+    /// They may hold the last copy. No snapshot replaces them.
+    LastCopy,
+}
+
 /// Whether a read has failed because a file has changed, is too short, or is missing.
 #[must_use]
 pub fn is_damage(error: &io::Error) -> bool {

@@ -185,6 +185,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.note_time(now);
         self.check_peers(now);
         self.propose_renewals(now);
+        if self.replica.take_snapshot_damage() {
+            self.rewrite_files();
+        }
         self.is_flush_due = false;
         if !self.readers.is_empty() {
             let barrier = self.outside.waiters.add_barrier(now, std::mem::take(&mut self.readers));

@@ -7,6 +7,9 @@
 
 use synod_core::{Batch, Index, batch_bytes};
 
+/// While a damaged value is missing, routine snapshots wait until the log has this size.
+const HELD_LOG_BYTES_MAX: u64 = 256 << 20;
+
 /// When a snapshot is due; all conditions must hold.
 #[derive(Clone, Copy, Debug)]
 pub struct CompactionPolicy {
@@ -63,6 +66,11 @@ impl Growth {
     /// Records the size of a snapshot that was saved or installed.
     pub(crate) fn measured(&mut self, snapshot_bytes: u64) {
         self.snapshot_bytes = snapshot_bytes;
+    }
+
+    /// Whether the log is short enough to be kept as a precaution.
+    pub(crate) fn may_hold_log(&self) -> bool {
+        self.bytes < HELD_LOG_BYTES_MAX
     }
 
     /// Whether a snapshot of the state at `applied` is due.

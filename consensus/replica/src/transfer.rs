@@ -46,6 +46,10 @@ pub(crate) enum Effect<M> {
 }
 
 impl<M> Effect<M> {
+    pub(crate) fn is_damage(&self) -> bool {
+        matches!(self, Effect::Unreadable(error) if synod_core::repair::is_damage(error))
+    }
+
     pub(crate) fn pass_to<P: Protocol<Message = M>, S: Machine>(self, io: &mut impl Io<P, S>) {
         match self {
             Effect::Send(to, packet) => io.send(to, packet),

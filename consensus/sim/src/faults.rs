@@ -74,6 +74,7 @@ kinds! {
     FalseHint "false-hint" "All members are told that their connection to a healthy member has closed.",
     MissingHint "missing-hint" "Members learn late that a connection has closed.",
     Decay "decay" "Files are damaged on any number of replicas, but one copy of each entry is left.",
+    ReadError "read-error" "Sectors of any file become unreadable, and values are damaged while members run. A copy is left.",
 }
 
 /// A set of kinds.
@@ -284,6 +285,8 @@ pub enum Fault {
     Harm { target: Target, damage: Damage, down: Duration },
     /// Files are damaged that the cluster must repair.
     Decay { draw: u64, down: Duration },
+    /// Sectors become unreadable.
+    ReadError { draw: u64, down: Duration },
     /// A configuration change.
     Members { draw: u64 },
     /// A transfer of leadership.

@@ -33,6 +33,7 @@ pub mod machine;
 pub mod mutants;
 pub mod network;
 pub mod oracle;
+pub mod own_files;
 pub mod packet;
 pub mod partition;
 mod plan;

@@ -15,6 +15,8 @@ use synod_core::{
 };
 use synod_node::Application;
 
+use crate::own_files::OwnFiles;
+
 /// A state machine that the oracles can inspect.
 pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
     /// A cheap digest of the replicated state, taken after every command.
@@ -32,6 +34,11 @@ pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
 
     /// Called after each command and each restore, with the number of commands so far and their chain.
     fn reached(&mut self, _count: u64, _chain: u64) {}
+
+    /// Its own files, if it repairs them.
+    fn own_files(&mut self) -> Option<&mut dyn OwnFiles> {
+        None
+    }
 
     /// As [`Machine::merging`], by shared reference.
     fn as_merging(&self) -> Option<&dyn Merging<Self::Reply, Self::Frozen>> {

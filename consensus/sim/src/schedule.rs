@@ -15,7 +15,7 @@ pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
     // The more kinds a seed has, the rarer each: a cluster that never decides anything shows little.
     let crowding = (plan.faults.kinds().count() as u32).saturating_sub(4).max(4);
     for kind in FaultKind::ALL.iter().copied() {
-        if kind == FaultKind::Decay && !plan.faults.has(kind) {
+        if matches!(kind, FaultKind::Decay | FaultKind::ReadError) && !plan.faults.has(kind) {
             continue;
         }
         let mut rng = rng.fork();
@@ -29,7 +29,7 @@ pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
         let pace = plan.election * (1 + rng.below(16) as u32) / if often { 2 } else { 1 };
         let pace = match kind {
             FaultKind::Growth => plan.election,
-            FaultKind::Decay => pace.min(plan.safety / 4),
+            FaultKind::Decay | FaultKind::ReadError => pace.min(plan.safety / 4),
             FaultKind::Members | FaultKind::Transfer | FaultKind::OlderRelease => pace,
             _ => pace * crowding / 4,
         };
@@ -155,6 +155,7 @@ pub(crate) fn fault<O>(kind: FaultKind, rng: &mut Rng, plan: &Plan<O>) -> Option
         FaultKind::Stale => harm(rng, Damage::Stale),
         FaultKind::Wipe => harm(rng, Damage::Wiped),
         FaultKind::Decay => Some(Fault::Decay { draw, down }),
+        FaultKind::ReadError => Some(Fault::ReadError { draw, down }),
         FaultKind::Members => Some(Fault::Members { draw }),
         FaultKind::Transfer => Some(Fault::Transfer { draw }),
         FaultKind::ZeroedEnd => harm(rng, Damage::ZeroedEnd),

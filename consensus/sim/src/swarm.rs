@@ -115,6 +115,7 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
             0 => false,
             // It excludes the loss of members, so it is not in every seed with all faults.
             _ if *kind == FaultKind::Decay => crate::machine::mix(3, seed).is_multiple_of(3),
+            _ if *kind == FaultKind::ReadError => crate::machine::mix(3, seed).is_multiple_of(6),
             1 => true,
             _ => rng.chance(0.4),
         };
@@ -136,6 +137,9 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
     if <F::Protocol as synod_core::Protocol>::REPAIR.is_none() || nodes == 1 && !faults.has(FaultKind::Growth)
     {
         faults = faults.without(FaultKind::Decay);
+    }
+    if !<F::Protocol as synod_core::Protocol>::HAS_ONE_ORDER {
+        faults = faults.without(FaultKind::ReadError);
     }
     let is_requested = rng.chance(0.5) || faults.has(FaultKind::Growth);
     let mut older = victims(&mut rng.fork(), nodes, nodes as usize);
@@ -173,7 +177,7 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
     // configuration changes, a majority of the new members may be a minority of the present ones.
     let victims = match (liars.is_empty(), faults.has(FaultKind::Members) || faults.has(FaultKind::Growth)) {
         // A repair may need an answer from every voter.
-        _ if faults.has(FaultKind::Decay) => liars.clone(),
+        _ if faults.has(FaultKind::Decay) || faults.has(FaultKind::ReadError) => liars.clone(),
         (true, false) => victims,
         _ => liars.clone(),
     };
@@ -313,6 +317,7 @@ pub fn long_life<F: Family, S: Subject>(
         FaultKind::Growth,
         FaultKind::OlderRelease,
         FaultKind::Decay,
+        FaultKind::ReadError,
     ];
     plan.faults = for_short_runs.into_iter().fold(FaultSet::all(), FaultSet::without);
     plan.changes = Changes::Direct;

@@ -4,7 +4,10 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
+use rustix::io::Errno;
 use synod_core::Index;
+
+use crate::mutants::Mutant;
 
 /// Why the log or a snapshot cannot continue.
 ///
@@ -193,7 +196,9 @@ impl LogError {
             }
             LogError::MissingLog { folder, .. } => Some(format!("{folder} has no log")),
             LogError::Misnamed { file, .. } => Some(format!("{file} was renamed or overwritten")),
-            LogError::Io { action: "reading", file, source } if is_media_error(source) => {
+            LogError::Io { action: "opening" | "reading" | "reading the length", file, source }
+                if is_media_error(source) =>
+            {
                 Some(format!("{file} cannot be read: {source}"))
             }
             _ => None,
@@ -213,10 +218,16 @@ impl LogError {
     }
 }
 
-/// Whether the device could not read a sector.
+/// Whether the device could not read a sector, or the file system has found its own checksums or structures damaged.
 #[must_use]
 pub fn is_media_error(error: &io::Error) -> bool {
-    rustix::io::Errno::from_io_error(error) == Some(rustix::io::Errno::IO)
+    match Errno::from_io_error(error) {
+        _ if Mutant::ReadErrorIsFatal.is_on() => false,
+        Some(Errno::IO | Errno::BADMSG | Errno::ILSEQ) => true,
+        #[cfg(target_os = "linux")]
+        Some(Errno::NODATA | Errno::UCLEAN | Errno::REMOTEIO) => true,
+        _ => false,
+    }
 }
 
 /// Whether the disk or a quota is full.

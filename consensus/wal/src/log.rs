@@ -25,7 +25,7 @@ use synod_core::{Index, Wire};
 
 use crate::checkpoint::{MakeError, Superseded, put_record, write_checkpoint};
 use crate::disk::{Disk, DiskFile};
-use crate::error::{Damage, LogError, is_full};
+use crate::error::{Damage, LogError, is_full, is_media_error};
 use crate::mutants::Mutant;
 use crate::names;
 use crate::note::End;
@@ -192,7 +192,11 @@ impl Log {
             _ => None,
         };
         for name in &found.obsolete {
-            disk.remove(name).map_err(|error| LogError::io("removing", disk.path(name), error))?;
+            match disk.remove(name) {
+                // A repair has replaced a file whose inode is damaged.
+                Err(error) if is_media_error(&error) && !name.ends_with(names::TEMPORARY) => {}
+                removed => removed.map_err(|error| LogError::io("removing", disk.path(name), error))?,
+            }
         }
         let mut log = Log {
             scrubber: Scrubber::new(disk.clone(), identity),

@@ -6,6 +6,8 @@ synod_core::thread_mutants! {
     OutlineOmitsVotes,
     /// A log whose end is lost counts as complete up to the damage.
     SalvageIgnoresLostEnd,
+    /// A sector that cannot be read stops the member, instead of being repaired.
+    ReadErrorIsFatal,
     /// Confirms a batch without having synced it (etcd's --unsafe-no-fsync, NATS 2.12.1).
     LogConfirmsUnsynced,
     /// Tries a failed sync again and believes the second answer (fsyncgate).

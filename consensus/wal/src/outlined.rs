@@ -9,7 +9,7 @@ use synod_core::{Index, Protocol, Wire};
 
 use crate::checkpoint::Superseded;
 use crate::disk::DiskFile;
-use crate::error::{LogError, is_full};
+use crate::error::{LogError, is_full, is_media_error};
 use crate::log::Log;
 use crate::mutants::Mutant;
 use crate::note::{NAME, Note};
@@ -132,8 +132,9 @@ impl<R: Wire> OutlinedLog<R> {
         let (Some((layout, _)), Some(end)) = (self.meaning, self.log.durable_end()) else { return Ok(()) };
         (self.note.end, self.note.snapshot) = (end, self.log.snapshot);
         self.note.outline.apply(layout, &Fact::Decided(self.log.applied));
-        let stored =
-            self.write_note().or_else(|error| if is_full(&error) { self.discard() } else { Err(error) });
+        let stored = self.write_note().or_else(|error| {
+            if is_full(&error) || is_media_error(&error) { self.discard() } else { Err(error) }
+        });
         stored.or_else(|error| self.log.end(LogError::io("writing", self.log.disk.path(NAME), error)))
     }
 
@@ -147,13 +148,15 @@ impl<R: Wire> OutlinedLog<R> {
             opened => opened?,
         };
         self.note.write(&*file, &mut self.buffer)?;
+        // A sector that stays unreadable would be found only when the outline is needed.
+        file.read_at(0, &mut self.buffer)?;
         // The note of a planned stop must be gone before anything new is acknowledged.
         file.sync_data()?;
         self.file = Some(file);
         Ok(())
     }
 
-    /// On a full disk the log continues without an outline.
+    /// On a full disk or a bad sector the log continues without an outline, until the next sync creates a new file.
     fn discard(&mut self) -> io::Result<()> {
         self.file = None;
         match self.log.disk.remove(NAME) {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::OFlags;
 
 use crate::disk::{Disk, DiskFile, Entry, EntryKind};
-use crate::error::LogError;
+use crate::error::{LogError, is_media_error};
 use crate::retired::Retired;
 use crate::segment::PAGE_BYTES;
 
@@ -30,7 +30,8 @@ pub struct RealDisk {
     /// The open folder, for `sync_dir`.
     handle: File,
     /// Holds the lock, which the system releases when the process ends.
-    _lock: File,
+    _lock: Option<File>,
+    is_read_only: bool,
     warnings: Vec<String>,
 }
 
@@ -72,7 +73,32 @@ impl RealDisk {
             warnings
                 .push(format!("{shown} has mode {mode:04o}: other users can access it; 0700 is recommended"));
         }
-        Ok(RealDisk { folder, log: None, handle, _lock: lock, warnings })
+        Ok(RealDisk { folder, log: None, handle, _lock: Some(lock), is_read_only: false, warnings })
+    }
+
+    /// Opens a directory only for reading, so it may be on a read-only file system.
+    ///
+    /// # Errors
+    /// [`LogError::InUse`] if another process has it open; [`LogError::Io`] if it cannot be opened.
+    pub fn read_only(folder: impl Into<PathBuf>) -> Result<RealDisk, LogError> {
+        let folder = folder.into();
+        let shown = folder.display().to_string();
+        let handle = File::open(&folder)
+            .map_err(|error| LogError::io("opening the data directory", shown.clone(), error))?;
+        let mut disk =
+            RealDisk { folder, log: None, handle, _lock: None, is_read_only: true, warnings: Vec::new() };
+        // A copy may have no lock file, and its file system no locks.
+        disk._lock = disk.open_file(LOCK_NAME).ok();
+        match &disk._lock {
+            Some(lock) if matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)) => {
+                Err(in_use(lock, &shown))
+            }
+            _ => Ok(disk),
+        }
+    }
+
+    fn check_writable(&self) -> io::Result<()> {
+        if self.is_read_only { Err(io::ErrorKind::ReadOnlyFilesystem.into()) } else { Ok(()) }
     }
 
     /// Keeps the log's segments in another folder, for example on a faster disk.
@@ -90,7 +116,7 @@ impl RealDisk {
             ));
             return Err(LogError::io("opening", self.path(&segment.name), why));
         }
-        let mut log = RealDisk::open(folder)?;
+        let mut log = if self.is_read_only { RealDisk::read_only(folder)? } else { RealDisk::open(folder)? };
         self.warnings.append(&mut log.warnings);
         self.log = Some(Box::new(log));
         Ok(self)
@@ -109,7 +135,7 @@ impl RealDisk {
     fn open_file(&self, name: &str) -> io::Result<File> {
         let file = OpenOptions::new()
             .read(true)
-            .write(true)
+            .write(!self.is_read_only)
             // A link may lead anywhere, and opening a pipe would block for ever.
             .custom_flags((OFlags::NOFOLLOW | OFlags::NONBLOCK).bits() as i32)
             .open(self.place(name))?;
@@ -152,16 +178,18 @@ fn lock(folder: &Path, shown: &str) -> Result<File, LogError> {
         .map_err(failed)?;
     match file.try_lock() {
         Ok(()) => {}
-        Err(TryLockError::WouldBlock) => {
-            let mut owner = String::new();
-            let known = (&mut file).take(20).read_to_string(&mut owner).is_ok() && !owner.trim().is_empty();
-            let by = if known { format!(" (process {})", owner.trim()) } else { String::new() };
-            return Err(LogError::InUse { folder: shown.to_owned(), by });
-        }
+        Err(TryLockError::WouldBlock) => return Err(in_use(&file, shown)),
         Err(TryLockError::Error(error)) => return Err(failed(error)),
     }
     file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())).map_err(failed)?;
     Ok(file)
+}
+
+fn in_use(lock: &File, shown: &str) -> LogError {
+    let mut owner = String::new();
+    let known = lock.take(20).read_to_string(&mut owner).is_ok() && !owner.trim().is_empty();
+    let by = if known { format!(" (process {})", owner.trim()) } else { String::new() };
+    LogError::InUse { folder: shown.to_owned(), by }
 }
 
 impl Disk for RealDisk {
@@ -179,6 +207,11 @@ impl Disk for RealDisk {
             let metadata = match entry.metadata() {
                 Ok(metadata) => metadata,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                // Opening the file reports the damage.
+                Err(error) if is_media_error(&error) => {
+                    entries.push(Entry { name, kind: EntryKind::File, length: 0 });
+                    continue;
+                }
                 Err(error) => return Err(error),
             };
             let kind = match metadata.file_type() {
@@ -197,6 +230,7 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        self.check_writable()?;
         let file =
             OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(self.place(name))?;
         Ok(RealFile::shared(file))
@@ -215,10 +249,12 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.check_writable()?;
         fs::rename(self.place(from), self.place(to))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        self.check_writable()?;
         fs::remove_file(self.place(name))
     }
 
@@ -343,6 +379,10 @@ impl DiskFile for RealFile {
 
     #[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
     fn settle(&self, from: u64) -> io::Result<()> {
+        // A read-only file system may refuse a sync, and its page cache may have the last copy.
+        if !rustix::fs::fcntl_getfl(&self.file)?.contains(OFlags::RDWR) {
+            return Ok(());
+        }
         self.file.sync_data()?;
         // The kernel keeps a page that is dropped only in part.
         #[cfg(target_os = "linux")]

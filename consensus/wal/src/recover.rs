@@ -343,8 +343,10 @@ impl<'a> Reader<'a> {
         // The rest is zero.
         let length = usize::try_from(whole.min(header.capacity)).unwrap_or(usize::MAX);
         if following.is_none() {
-            self.settle_last(&header, &*file, length)
-                .map_err(|error| LogError::io("syncing", path.clone(), error))?;
+            // After a process was killed, its last writes may be readable from the page cache without being durable,
+            // even after a failed sync. Only the last batch can be: none is written before the previous one is synced.
+            let last = self.last_batch(&header, &*file, length).map_err(failed)?;
+            file.settle(last).map_err(|error| LogError::io("syncing", path.clone(), error))?;
         }
         let (mut at, is_all) = self.read_sound(&header, &*file, length).map_err(failed)?;
         let (mut bytes, mut end) = (Vec::new(), at);
@@ -360,10 +362,8 @@ impl<'a> Reader<'a> {
         Ok(LastSegment { header, file, end: at as u64, data_end: end as u64, length: whole })
     }
 
-    /// Makes sure that the data read from the last segment is really on disk. After a process was killed, its
-    /// last writes may be readable from the page cache without being durable, even after a failed sync. Only
-    /// the last batch can be affected, because none is written before the previous one is synced.
-    fn settle_last(&mut self, header: &Header, file: &dyn DiskFile, length: usize) -> io::Result<()> {
+    /// The offset of a segment's last batch.
+    fn last_batch(&mut self, header: &Header, file: &dyn DiskFile, length: usize) -> io::Result<u64> {
         let mut window = Window::new(file, length, std::mem::take(&mut self.buffer));
         let (mut last, mut at) = (HEADER_BYTES, HEADER_BYTES);
         while let Some((found, batch)) = window.batch(at, header.salt())? {
@@ -371,7 +371,7 @@ impl<'a> Reader<'a> {
             at = found.saturating_add(batch.bytes());
         }
         self.buffer = window.into_buffer();
-        file.settle(last as u64)
+        Ok(last as u64)
     }
 
     /// Reads batches while each is valid and follows the previous one. Returns where that ends, and whether

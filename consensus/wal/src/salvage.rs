@@ -1,4 +1,4 @@
-//! Reads what is left of a damaged log, for a repair from peers. Nothing on the disk is changed.
+//! Reads what is left of a damaged log, for a repair from peers or a salvage. Nothing on the disk is changed.
 //!
 //! A batch's checksum covers its member, segment and offset, so every valid batch is taken, whatever surrounds it. The
 //! [outline](crate::note) stands in for the records before it. The result is *complete* if the end of the log is
@@ -11,11 +11,12 @@ use bytes::Bytes;
 use synod_core::Index;
 use synod_core::repair::{Condition, Salvage};
 
-use crate::disk::{Disk, DiskFile};
-use crate::error::{LogError, is_media_error};
+use crate::disk::Disk;
+use crate::error::LogError;
 use crate::mutants::Mutant;
 use crate::names;
 use crate::note::Note;
+use crate::raw::RawFile;
 use crate::recover::{OpenedLog, Recovery, recover};
 use crate::segment::{
     BatchHeader, HEADER_BYTES, Header, Identity, Kind, NUMBER_MAX, PAGE_BYTES, body, could_be_torn, data_end,
@@ -53,6 +54,70 @@ struct SalvagedSegment {
 pub fn batches_on(disk: &dyn Disk, identity: Identity) -> Result<Vec<(String, Vec<FoundBatch>)>, LogError> {
     let live = read_live(disk, identity, &names::list(disk)?.segments)?;
     Ok(live.into_iter().map(|segment| (names::segment(segment.number), segment.batches)).collect())
+}
+
+/// All that can be read of a log, for a member that has no peer to repair it.
+#[derive(Debug, Default)]
+pub struct ReadableLog {
+    /// Every readable record, in order.
+    pub records: Vec<Bytes>,
+    /// So many of them form a log that the member once had: a whole checkpoint, and what follows it without a gap.
+    pub consistent: usize,
+    /// The applied position that those records state.
+    pub applied: Index,
+    /// The snapshot that the log stands on, or else the newest one; zero for none.
+    pub snapshot: Index,
+    /// The number of records that are known to be lost.
+    pub lost: u64,
+    /// Whether further records may be lost after the last readable one.
+    pub is_end_lost: bool,
+}
+
+impl ReadableLog {
+    /// Reads a log whose records before `synced_before` were durable.
+    ///
+    /// # Errors
+    /// For a failure that is not damage.
+    pub fn read(disk: &dyn Disk, identity: Identity, synced_before: u64) -> Result<ReadableLog, LogError> {
+        let (contents, note) = (names::list(disk)?, Note::read(disk, identity));
+        let live = read_live(disk, identity, &contents.segments)?;
+        let first = live.first().and_then(|first| first.header);
+        let base = first.filter(|it| it.checkpoint.is_some() || it.number == 1);
+        let named = base.map(|base| Index(base.checkpoint.map_or(0, |checkpoint| checkpoint.snapshot)));
+        let snapshot = named.or(contents.snapshots.last().copied()).unwrap_or_default();
+        let mut log = ReadableLog { snapshot, ..ReadableLog::default() };
+        let mut next = first.map(|header| header.first);
+        for batch in live.iter().flat_map(|segment| &segment.batches) {
+            let gap = next.map_or(0, |next| batch.header.records.first.saturating_sub(next));
+            log.lost = log.lost.saturating_add(gap);
+            log.records.extend_from_slice(&batch.records);
+            if base.is_some() && log.lost == 0 {
+                (log.consistent, log.applied) = (log.records.len(), log.applied.max(batch.applied));
+            }
+            next = Some(batch.header.records.next());
+        }
+        if base.and_then(|base| base.checkpoint).is_some_and(|it| it.records > log.consistent as u64) {
+            (log.consistent, log.applied) = (0, Index::ZERO);
+        }
+        let end = synced_before.max(note.as_ref().map_or(0, |note| note.end.sequence));
+        let behind = next.map_or(0, |next| end.saturating_sub(next));
+        let is_closed = note.is_some_and(|note| note.is_closed && Some(note.end.sequence) == next);
+        let ends_cleanly = live.last().is_some_and(|last| last.has_room && last.ends_cleanly);
+        log.lost = log.lost.saturating_add(behind);
+        log.is_end_lost = behind > 0 || !(is_closed || ends_cleanly);
+        Ok(log)
+    }
+
+    /// Checks the whole snapshot, if there is one.
+    ///
+    /// # Errors
+    /// Its first damage.
+    pub fn verify_snapshot(&self, disk: &Arc<dyn Disk>, identity: Identity) -> Result<(), LogError> {
+        match self.snapshot {
+            Index::ZERO => Ok(()),
+            at => SnapshotFile::open(disk, identity.cluster, at)?.verify(),
+        }
+    }
 }
 
 /// As [`recover`], for a log that has existed: salvages it if it is damaged, or shorter than its outline.
@@ -148,9 +213,8 @@ fn read_live(disk: &dyn Disk, identity: Identity, numbers: &[u64]) -> Result<Vec
     let mut live = Vec::new();
     for &number in numbers.iter().rev() {
         let name = names::segment(number);
-        let bytes = disk.open(&name).and_then(|file| read_readable(&*file));
-        let segment =
-            scan(&bytes.map_err(|error| LogError::io("reading", disk.path(&name), error))?, identity, number);
+        let read = read_segment(disk, identity, number);
+        let segment = read.map_err(|error| LogError::io("reading", disk.path(&name), error))?;
         let is_base = segment.header.is_some_and(|header| header.checkpoint.is_some())
             || segment.batches.iter().any(|batch| batch.header.kind == Kind::Checkpoint);
         live.push(segment);
@@ -162,20 +226,17 @@ fn read_live(disk: &dyn Disk, identity: Identity, numbers: &[u64]) -> Result<Vec
     Ok(live)
 }
 
-/// The whole file. Pages that the disk cannot read are not zero, which would mean that they were never written.
-fn read_readable(file: &dyn DiskFile) -> std::io::Result<Vec<u8>> {
-    let (mut bytes, length) = (Vec::new(), usize::try_from(file.length()?).unwrap_or(usize::MAX));
-    bytes.try_reserve_exact(length)?;
-    bytes.resize(length, 0);
+fn read_segment(disk: &dyn Disk, identity: Identity, number: u64) -> std::io::Result<SalvagedSegment> {
+    let Some(mut file) = RawFile::open(disk, &names::segment(number))? else {
+        return Ok(scan(&[], identity, number));
+    };
     // The page cache may hold writes that never became durable.
-    file.settle(0)?;
-    for (offset, page) in (0..).step_by(PAGE_BYTES).zip(bytes.chunks_mut(PAGE_BYTES)) {
-        match file.read_at(offset, page) {
-            Err(error) if is_media_error(&error) => page.fill(0xff),
-            read => read?,
-        }
-    }
-    Ok(bytes)
+    file.settle()?;
+    let mut segment = scan(&file.read(0..u64::MAX)?, identity, number);
+    // An unreadable page may hold any number of acknowledged batches, so it is never a torn write.
+    segment.ends_cleanly &=
+        file.unreadable_end <= segment.batches.last().map_or(0, |last| last.range.end as u64);
+    Ok(segment)
 }
 
 fn scan(bytes: &[u8], identity: Identity, number: u64) -> SalvagedSegment {
@@ -188,6 +249,7 @@ fn scan(bytes: &[u8], identity: Identity, number: u64) -> SalvagedSegment {
         let body = Bytes::copy_from_slice(body(bytes, found, &batch).unwrap_or_default());
         let mut records = Vec::new();
         let Some(applied) = split_body(&body, batch.records.count, &mut records) else { break };
+        assert!(found >= at, "batches do not overlap");
         at = found + batch.bytes();
         batches.push(FoundBatch { range: found..at, records, header: batch, applied });
     }

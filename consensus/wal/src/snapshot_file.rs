@@ -31,7 +31,7 @@ use crate::names;
 const FORMAT_VERSION: u32 = 1;
 const MAGIC: &[u8; 8] = b"SYNODSNP";
 pub(crate) const END_MAGIC: &[u8; 8] = b"SYNODEND";
-const HEADER_BYTES: usize = 64;
+pub(crate) const HEADER_BYTES: usize = 64;
 pub(crate) const FOOTER_BYTES: usize = 32;
 pub(crate) const SUM_BYTES: usize = 4;
 

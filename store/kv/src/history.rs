@@ -13,7 +13,7 @@ use bytes::BytesMut;
 use synod_core::Index;
 use synod_values::{Files, Reader};
 
-use crate::arena::{Accounts, Arena, Rev};
+use crate::arena::{Accounts, Arena, At, Rev};
 use crate::auth::AuthState;
 use crate::copier::Copier;
 use crate::lease::{Lease, Leases};
@@ -177,16 +177,27 @@ impl Builder {
             }
             false => pair,
         };
+        self.insert(rev, pair.key, |arena| arena.append(rev, written.tombstone, &pair));
+        Ok(())
+    }
+
+    /// Whether a key exists after the versions so far.
+    pub(crate) fn has_key(&self, key: &[u8]) -> bool {
+        self.view.index.get(&self.view.arena, key).is_some_and(|slot| !slot.head.is_tombstone())
+    }
+
+    /// Adds the next version, which `append` writes.
+    pub(crate) fn insert(&mut self, rev: Rev, key: &[u8], append: impl FnOnce(&mut Arena) -> (At, Accounts)) {
+        assert!(rev > self.last, "revisions ascend");
         let View { arena, index, .. } = &mut self.view;
-        let place = index.find(arena, pair.key);
+        let place = index.find(arena, key);
         let before = place.ok().map(|place| index.slot(place).head);
         let before = before.map(|at| Version { main: arena.main(at), at });
-        let (at, accounts) = arena.append(rev, written.tombstone, &pair);
-        index.push(arena, place, pair.key, rev.main, at, before);
+        let (at, accounts) = append(arena);
+        index.push(arena, place, key, rev.main, at, before);
         self.sum.size += accounts.size;
         self.sum.digest = self.sum.digest.wrapping_add(accounts.digest);
         self.last = rev;
-        Ok(())
     }
 
     /// Builds the store, with everything that is not a version.
@@ -194,6 +205,11 @@ impl Builder {
     /// # Errors
     /// If revisions or leases are invalid.
     pub fn finish(self, rest: Rest) -> io::Result<Store> {
+        self.finish_with(rest, QUOTA_BYTES_DEFAULT, Clients::default())
+    }
+
+    /// As [`Builder::finish`], with all that further commands of the same log depend on.
+    pub(crate) fn finish_with(self, rest: Rest, quota: u64, clients: Clients) -> io::Result<Store> {
         let Builder { mut view, sum, last } = self;
         view.revision = rest.revision.max(last.main).max(REVISION_FIRST);
         if view.revision > REVISION_MAX || rest.compacted > view.revision {
@@ -220,9 +236,9 @@ impl Builder {
             leases,
             alarms: rest.alarms,
             members: Default::default(),
-            quota: QUOTA_BYTES_DEFAULT,
+            quota,
             applied: Index::ZERO,
-            clients: Clients::default(),
+            clients,
             auth: rest.auth,
             can_be_linked: false,
             origin: (0, 0),

@@ -19,7 +19,8 @@
 //! - `mvcc`, `index` (`leaf`, `slot`), `arena`, `version`, [`record`]: versions, their index and their storage;
 //!   `scrub`: freeing memory after compaction
 //! - [`values`]: long values, in files; [`operands`], `prefetched`: writes that wait for them; `copier`, [`holes`]: replies
-//!   that do; [`linked`]: snapshots that name them; [`repair`]: replacing damaged ones
+//!   that do; [`linked`]: snapshots that name them; [`repair`]: replacing damaged ones; `search`: finding their copies
+//! - [`salvage`]: a store from damaged files that no peer can repair
 
 mod arena;
 pub mod auth;
@@ -56,7 +57,9 @@ pub mod range;
 pub mod record;
 pub mod repair;
 mod reply_wire;
+pub mod salvage;
 mod scrub;
+mod search;
 mod slot;
 pub mod snapshot;
 pub mod store;

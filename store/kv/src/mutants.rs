@@ -12,6 +12,10 @@ synod_core::thread_mutants! {
     RestoreKeepsLeases,
     /// A snapshot holds what memory still has of compacted versions, though other replicas have removed it (etcd 20650).
     SnapshotHoldsCompacted,
+    /// A damaged value that no peer supplies counts as lost, although the member's own log has it.
+    RepairSkipsOwnFiles,
+    /// A snapshot replaces the log while that has the last copy of a damaged value.
+    RepairDropsLog,
     /// A watcher whose queue is full misses what did not fit (etcd 17529).
     WatchLosesWhenFull,
     /// A watcher that catches up is given the last revision of each pass twice (etcd 15271).

@@ -224,6 +224,11 @@ impl<'a> Record<'a> {
         value.len() == self.apart as usize && checksum_with(self.kv, value) == self.crc
     }
 
+    /// The checksum that a stub would have with this value.
+    pub(crate) fn crc_with(&self, value: &[u8]) -> u32 {
+        checksum_with(self.kv, value)
+    }
+
     /// Appends what a stub's whole pair has before the bytes of its value.
     pub(crate) fn put_before_value(&self, out: &mut BytesMut) {
         out.put_slice(split(self.kv).0);

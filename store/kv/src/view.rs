@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::ops::Bound;
 
-use crate::arena::{Arena, Record};
+use crate::arena::{Arena, At, Record};
 use crate::deletion::Deletion;
 use crate::error::OpError;
 use crate::index::{Index, Place};
@@ -70,6 +70,13 @@ impl View {
             gone if gone < self.compacted => Err(OpError::Compacted),
             kept => Ok(kept),
         }
+    }
+
+    /// The versions that are kept, and whose values are in files.
+    pub(crate) fn stubs(&self) -> impl Iterator<Item = (At, Record<'_>)> {
+        let versions =
+            self.index.slots(self.index.first(), self.index.end()).flat_map(|(_, slot)| slot.versions());
+        versions.map(|at| (at, self.arena.record(at))).filter(|(_, record)| record.inline().is_none())
     }
 
     /// The positions in the index that a request's interval covers.

@@ -43,6 +43,16 @@ pub enum MemberError {
     /// The log could not be opened.
     #[error("{0}")]
     Log(#[from] synod_wal::LogError),
+    /// Files are damaged, and were not repaired from peers.
+    #[error(
+        "{cause}. If no other member has the data, `{command}` saves all that is readable, and lists the rest"
+    )]
+    Unrepaired {
+        /// The damage.
+        cause: Box<MemberError>,
+        /// The command line of the salvage.
+        command: String,
+    },
     /// The log has failed.
     #[error("the log has failed: {0}")]
     Disk(String),
@@ -95,6 +105,23 @@ pub enum MemberError {
     /// A task panicked, which is a bug; the log has the details.
     #[error("the member has failed: {0}")]
     Panicked(String),
+}
+
+impl MemberError {
+    /// What is damaged in the log, the snapshot or the values, if that is the error.
+    pub(crate) fn damage(&self) -> Option<String> {
+        match self {
+            MemberError::Log(error) => error.damage(),
+            MemberError::Halted(Halt::Unreadable { at }) => {
+                Some(format!("log entry {at} needs a damaged value"))
+            }
+            MemberError::Halted(Halt::Restore { source, .. }) if synod_core::repair::is_damage(source) => {
+                // The rest is advice.
+                source.to_string().split("; ").next().map(str::to_owned)
+            }
+            _ => None,
+        }
+    }
 }
 
 impl From<engine::Error> for MemberError {

@@ -37,6 +37,7 @@ pub mod protocol;
 pub mod recover;
 mod replace;
 pub mod restore;
+mod salvage;
 mod take_over;
 
 pub use error::{DataDirError, MemberError};

@@ -84,7 +84,7 @@ impl Member {
                 Err(MemberError::Panicked("this is a bug; please report it with the log".to_owned()))
             });
             // The receiver may be gone.
-            let _ = ended_sender.send(outcome);
+            let _ = ended_sender.send(outcome.map_err(|error| recover::with_advice(&settings, error)));
         };
         if let Err(error) = std::thread::Builder::new().name(name).spawn(work) {
             tracing::error!(%error, "cannot start the member's thread");
@@ -129,6 +129,11 @@ fn run(
         outcome
     };
     let mut outcome = attempt(None);
+    // Replaying its own log may bring the value back, so the member does not give up its state yet.
+    if let Err(MemberError::Halted(Halt::Unreadable { .. })) = outcome {
+        std::thread::sleep(REOPEN_AFTER);
+        outcome = attempt(None);
+    }
     while let Err(loss @ MemberError::Halted(Halt::Unreadable { at })) = outcome {
         std::thread::sleep(REOPEN_AFTER);
         outcome = attempt(Some(loss));

@@ -72,8 +72,8 @@ pub(crate) fn open<P: Served>(
     let (log, recovery) = Log::open_ahead(disk, identity, options, ahead)?;
     if let Some(snapshot) = &recovery.snapshot {
         match linked::announce(&snapshot.to_ref(), &files) {
-            // The replica finds it too, and gets a peer's snapshot.
-            Err(error) if on_damage == OnDamage::Salvage && synod_core::repair::is_damage(&error) => {}
+            // The replica finds it too, and gets a peer's snapshot or stops.
+            Err(error) if synod_core::repair::is_damage(&error) => {}
             announced => announced.map_err(unreadable)?,
         }
     }

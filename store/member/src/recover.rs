@@ -3,7 +3,7 @@
 //! The serving code opens a replica on the directory's log and applies the entries known to be committed. If the protocol
 //! supports a [cluster of one](Served::alone), it then continues as one, with a simulated disk and clock, and commits
 //! the rest of its log. Other members may have committed those entries too, or others in their place. The directory itself
-//! is not changed.
+//! is not changed, and may be read-only. Damaged files are salvaged.
 
 use std::io;
 use std::path::Path;
@@ -15,12 +15,14 @@ use synod_core::{
 };
 use synod_etcd_files::image;
 use synod_front::values::Address;
+use synod_kv::Store;
 use synod_kv::op::Reply;
+use synod_kv::salvage::{LostValue, without_lost_values};
 use synod_kv::snapshot::FrozenStore;
 use synod_kv::values::{Files, Options};
 use synod_net::PeerSecurity;
-use synod_replica::{CompactionPolicy, Io, Limits, Opening, Packet, Piece, Replica, World};
-use synod_wal::{Identity, Log, RealDisk};
+use synod_replica::{CompactionPolicy, Halt, Io, Limits, Opening, Packet, Piece, Replica, World};
+use synod_wal::{Disk, Identity, Log, OnDamage, ReadableLog, RealDisk, Recovery};
 
 use crate::config::{self, Invocation, Settings};
 use crate::error::MemberError;
@@ -31,6 +33,7 @@ use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::open::options_of;
 use crate::protocol::{Job, Served};
+use crate::salvage::{self, Entries};
 use synod::engine::{AppliedFile, recovered};
 
 /// A cluster of one commits its whole log in far fewer iterations than this, or never.
@@ -52,18 +55,35 @@ pub struct Holding {
     pub decided: State,
     /// The state with the whole log; equal to `decided` if the protocol does not support a cluster of one.
     pub everything: State,
+    /// The first damage that was found; the states are then a salvage.
+    pub damage: Option<String>,
+    /// What a salvage lacks, besides [single values](State::lost_values).
+    pub losses: Vec<String>,
 }
 
 /// A state of the store.
+#[derive(Clone)]
 pub struct State {
     /// Its revision.
     pub revision: i64,
     /// The number of keys.
     pub keys: u64,
+    /// The versions that a salvage has left out.
+    pub lost_values: Vec<LostValue>,
     frozen: FrozenStore,
 }
 
 impl State {
+    fn of(store: &Store) -> State {
+        let (revision, keys) = (store.revision(), store.keys_held() as u64);
+        State { revision, keys, lost_values: Vec::new(), frozen: store.freeze() }
+    }
+
+    fn salvaged(store: &Store) -> io::Result<State> {
+        let (frozen, keys, lost_values) = without_lost_values(store)?;
+        Ok(State { revision: store.revision(), keys: keys as u64, lost_values, frozen })
+    }
+
     /// Writes a file as `snapshot save` does, from which `snapshot restore` creates a new cluster.
     ///
     /// # Errors
@@ -78,14 +98,18 @@ impl State {
 /// # Errors
 /// If the directory has no member, is in use, or is damaged.
 pub fn examine(data_dir: &Path) -> Result<Holding, MemberError> {
-    examine_with_log(data_dir, None)
+    read(data_dir, None, OnDamage::Refuse)
 }
 
-/// As [`examine`], for a member that may have run with `--wal-dir`.
+/// As [`examine`], for a member that may have run with `--wal-dir`. Checks every value, and salvages damaged files.
 ///
 /// # Errors
-/// As [`examine`].
-pub fn examine_with_log(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Holding, MemberError> {
+/// If the directory has no member or is in use, or for a failure that is not damage.
+pub fn examine_or_salvage(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Holding, MemberError> {
+    read(data_dir, wal_dir, OnDamage::Salvage)
+}
+
+fn read(data_dir: &Path, wal_dir: Option<&Path>, on_damage: OnDamage) -> Result<Holding, MemberError> {
     let refuse = |why: String| MemberError::Founding(why);
     let Some(membership) = Membership::read(&Paths::to_examine(data_dir)?)? else {
         return Err(refuse(format!(
@@ -100,7 +124,34 @@ pub fn examine_with_log(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Holdi
         Err(wrong) => Err(wrong),
     };
     let settings = settings.map_err(|wrong| refuse(wrong.to_string()))?;
-    settings.protocol.run(ExamineJob { settings: &settings, membership, wal_dir })
+    settings.protocol.run(ExamineJob { settings: &settings, membership, wal_dir, on_damage })
+}
+
+/// Adds the command line of a salvage to the error that has ended a member, if it would help.
+pub(crate) fn with_advice(settings: &Settings, cause: MemberError) -> MemberError {
+    let mut wal_dir = settings.wal_dir.clone();
+    if let MemberError::LostLog(_) = cause {
+        // Any directory without a log will do, and the log's own may be gone.
+        wal_dir = Some(Paths::of(&settings.data_dir).state);
+    } else if cause.damage().is_none() {
+        return cause;
+    }
+    if settings.protocol.run(OrderOf) != Order::Total {
+        return cause;
+    }
+    let flag = wal_dir.map(|dir| format!(" --wal-dir {}", dir.display())).unwrap_or_default();
+    let command = format!("synod recover {}{flag} --save FILE", settings.data_dir.display());
+    MemberError::Unrepaired { cause: Box::new(cause), command }
+}
+
+struct OrderOf;
+
+impl Job for OrderOf {
+    type Output = Order;
+
+    fn run<P: Served>(self) -> Order {
+        P::ORDER
+    }
 }
 
 /// Reads the files of this member.
@@ -108,48 +159,151 @@ struct ExamineJob<'a> {
     settings: &'a Settings,
     membership: Membership,
     wal_dir: Option<&'a Path>,
+    on_damage: OnDamage,
 }
 
 impl Job for ExamineJob<'_> {
     type Output = Result<Holding, MemberError>;
 
     fn run<P: Served>(self) -> Self::Output {
-        let ExamineJob { settings, membership, wal_dir } = self;
+        let ExamineJob { settings, membership, wal_dir, on_damage } = self;
         let paths = &membership.paths;
         let log_dir = wal_dir.unwrap_or(&paths.log);
-        if log_move::segments(log_dir)?.is_empty() {
+        // The log may be elsewhere, so only an explicit directory lets a salvage do without it.
+        if wal_dir.is_none() && log_move::segments(log_dir)?.is_empty() {
             return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
         }
-        let disk = Arc::new(paths.disk(RealDisk::open(&paths.state)?, log_dir)?);
+        let disk: Arc<dyn Disk> = Arc::new(paths.disk(RealDisk::read_only(&paths.state)?, log_dir)?);
         // Nothing is sealed, so the directory stays as it is.
         let files = Files::open(disk.clone(), Options { unsealed_bytes_max: u64::MAX, ..Options::default() });
-        let files = files.map_err(|error| MemberError::Founding(error.to_string()))?;
-        let identity = Identity { cluster: membership.cluster, node: membership.member };
-        let (recovery, sequence) = Log::examine(disk, identity)?;
-        if recovery.fresh {
-            return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
-        }
-        let found = recovered::<P>(recovery, AppliedFile::read(&paths.state, sequence))?;
         let founders = membership.founding_members();
         let options = options_of::<P>(settings, &membership, &founders, Time::ZERO)?;
-        let config = Config { id: membership.member, members: founders, seed: 1, options };
-        let alone = P::alone(config.id, &config.members, &found.records);
-        let (decided, members) = replay::<P>(&config, &files, found.clone(), Opening::Alone)?;
-        let everything = match alone {
-            Some(more) => {
-                let records = found.records.into_iter().chain(more).collect();
-                replay::<P>(&config, &files, Recovered { records, ..found }, Opening::UpToDate)?.0
-            }
-            None => State { frozen: decided.frozen.clone(), ..decided },
+        let stopped = StoppedMember::<P> {
+            membership: &membership,
+            identity: Identity { cluster: membership.cluster, node: membership.member },
+            config: Config { id: membership.member, members: founders, seed: 1, options },
+            files: files.map_err(failed)?,
+            disk,
         };
-        Ok(Holding {
-            member: membership.member,
-            cluster: membership.cluster,
+        let intact = stopped.read_intact();
+        if on_damage == OnDamage::Refuse || P::ORDER != Order::Total {
+            return intact;
+        }
+        let damage = match intact {
+            Ok(holding) => match holding.decided.frozen.verify_values() {
+                Ok(()) => return Ok(holding),
+                Err(error) => error.to_string(),
+            },
+            Err(error) => error.damage().ok_or(error)?,
+        };
+        stopped.salvage(damage)
+    }
+}
+
+fn failed(error: io::Error) -> MemberError {
+    MemberError::Founding(error.to_string())
+}
+
+/// The files of a stopped member.
+struct StoppedMember<'a, P: Protocol> {
+    membership: &'a Membership,
+    identity: Identity,
+    config: Config<P::Options>,
+    disk: Arc<dyn Disk>,
+    files: Arc<Files>,
+}
+
+impl<P: Served> StoppedMember<'_, P> {
+    fn holding(&self, voters: usize, decided: State, everything: State) -> Holding {
+        Holding {
+            member: self.identity.node,
+            cluster: self.identity.cluster,
             protocol: P::NAME,
-            voters: members.voters.len(),
+            voters,
             founds_clusters: P::ORDER == Order::Total,
             decided,
             everything,
+            damage: None,
+            losses: Vec::new(),
+        }
+    }
+
+    fn read_intact(&self) -> Result<Holding, MemberError> {
+        let directory = &self.membership.paths.state;
+        let (recovery, sequence) = Log::examine(self.disk.clone(), self.identity)?;
+        if recovery.fresh {
+            return Err(MemberError::LostLog(directory.display().to_string()));
+        }
+        let found = recovered::<P>(recovery, AppliedFile::read(directory, sequence))?;
+        let state = |found, until| -> Result<(State, usize), Halt> {
+            let mut replica = self.open(found)?;
+            replay(&mut replica, until)?;
+            Ok((State::of(&replica.machine().store.read()), replica.status().members.voters.len()))
+        };
+        let (decided, voters) = state(found.clone(), Opening::Alone)?;
+        let everything = match P::alone(self.config.id, &self.config.members, &found.records) {
+            Some(more) => {
+                let records = found.records.into_iter().chain(more).collect();
+                state(Recovered { records, ..found }, Opening::UpToDate)?.0
+            }
+            None => decided.clone(),
+        };
+        let lost = AppliedFile::synced_before(directory).saturating_sub(sequence);
+        let losses = (lost > 0).then(|| format!("the last {lost} records of the log")).into_iter().collect();
+        Ok(Holding { losses, ..self.holding(voters, decided, everything) })
+    }
+
+    fn salvage(&self, damage: String) -> Result<Holding, MemberError> {
+        let (directory, mut losses) = (&self.membership.paths.state, Vec::new());
+        let mut log = ReadableLog::read(&*self.disk, self.identity, AppliedFile::synced_before(directory))?;
+        let mut store =
+            salvage::snapshot_state(&self.disk, self.identity, &log, &mut losses).map_err(failed)?;
+        if P::REPAIR.is_some() || log.consistent == log.records.len() && !log.is_end_lost {
+            log.applied = log.applied.max(AppliedFile::read(directory, u64::MAX));
+        }
+        let mut found =
+            recovered::<P>(Recovery { records: log.records, ..Recovery::default() }, log.applied)?;
+        let mut rest =
+            P::REPAIR.map(|protocol| Entries::of(&protocol, &found.records, log.snapshot, log.applied));
+        if let Some(entries) = &mut rest {
+            entries.apply_committed(&mut store, &mut losses);
+        } else {
+            // Only the protocol knows what its records mean, and it cannot skip one.
+            let unused = found.records.drain(log.consistent..).count();
+            losses.extend(
+                (unused > 0).then(|| format!("{unused} readable records of the log after its first gap")),
+            );
+            if log.consistent > 0 {
+                let halt = self.replay_on(&mut store, log.snapshot, found).err();
+                losses.extend(halt.map(|halt| format!("the rest of the log: {halt}")));
+            }
+        }
+        let decided = State::salvaged(&store).map_err(failed)?;
+        let everything = match rest.is_some_and(|entries| entries.apply_rest(&mut store, &mut losses)) {
+            true => State::salvaged(&store).map_err(failed)?,
+            false => decided.clone(),
+        };
+        let holding = self.holding(self.membership.addresses().len(), decided, everything);
+        Ok(Holding { damage: Some(damage), losses, ..holding })
+    }
+
+    /// Applies a log to a store that takes the place of its snapshot at `at`.
+    fn replay_on(&self, store: &mut Store, at: Index, found: Recovered<P::Record>) -> Result<(), Halt> {
+        let empty =
+            || SnapshotRef::in_memory(at, synod_core::Frozen::into_bytes(Store::new().freeze()).into());
+        let mut replica = self.open(Recovered { snapshot: (at > Index::ZERO).then(empty), ..found })?;
+        std::mem::swap(store, &mut replica.machine().store.write());
+        let replayed = replay(&mut replica, Opening::Alone);
+        std::mem::swap(store, &mut replica.machine().store.write());
+        replayed
+    }
+
+    fn open(&self, found: Recovered<P::Record>) -> Result<Replica<P, SharedMachine>, Halt> {
+        let machine = SharedMachine::new(P::ORDER, self.config.id, self.files.clone(), Decoding::default());
+        // Snapshots would not be saved.
+        let never = CompactionPolicy { deliveries_min: u64::MAX, ..CompactionPolicy::default() };
+        Replica::open(&self.config, Limits { compaction: never, ..Limits::default() }, found, machine, || {
+            Time(1)
         })
     }
 }
@@ -203,21 +357,9 @@ pub(crate) async fn go_on_alone<P: Served>(
     Ok(())
 }
 
-/// Opens a replica on this disk and applies the entries known to be committed; or more, until the replica is up to
-/// date.
-fn replay<P: Served>(
-    config: &Config<P::Options>,
-    files: &Arc<Files>,
-    found: Recovered<P::Record>,
-    until: Opening,
-) -> Result<(State, Members), MemberError> {
-    let machine = SharedMachine::new(P::ORDER, config.id, files.clone(), Decoding::default());
-    let store = machine.store.clone();
-    // Snapshots would not be saved.
-    let never = CompactionPolicy { deliveries_min: u64::MAX, ..CompactionPolicy::default() };
-    let limits = Limits { compaction: never, ..Limits::default() };
+/// Applies the entries known to be committed; or more, until the replica is up to date.
+fn replay<P: Served>(replica: &mut Replica<P, SharedMachine>, until: Opening) -> Result<(), Halt> {
     let mut now = Time(1);
-    let mut replica = Replica::<P, _>::open(config, limits, found, machine, || now)?;
     let mut nowhere = IsolatedWorld { written: Lsn::ZERO };
     for _ in 0..TURNS_MAX {
         replica.flush(now, &mut nowhere)?;
@@ -231,9 +373,7 @@ fn replay<P: Served>(
             replica.tick(now);
         }
     }
-    let store = store.read();
-    let state = State { revision: store.revision(), keys: store.keys_held() as u64, frozen: store.freeze() };
-    Ok((state, replica.status().members))
+    Ok(())
 }
 
 /// The environment of an isolated replica: every write succeeds, and messages are dropped.

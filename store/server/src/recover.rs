@@ -6,14 +6,15 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::json;
-use synod_member::recover::{Holding, examine_with_log};
+use synod_member::recover::{Holding, State, examine_or_salvage};
 
 use synod_ctl::print::plain;
 
 /// Inspect a stopped member's data directory, and save its state
 ///
 /// For a cluster that has lost its majority permanently. The directory is not changed. Compare the directories of all
-/// remaining members, and continue with the most complete one.
+/// remaining members, and continue with the most complete one. Of damaged files it saves all that is readable, and lists
+/// the rest. The directory may be read-only.
 #[derive(Args)]
 #[command(
     after_help = "Example:\n  synod recover /var/lib/synod\n  synod recover /var/lib/synod --save last.db\n  \
@@ -28,7 +29,7 @@ pub struct Options {
     /// Save the state as a snapshot, from which `synod snapshot restore` creates a new cluster
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
-    /// Save only entries known to be committed
+    /// Save only entries known to be committed, and none after a lost one
     #[arg(long, requires = "save")]
     decided: bool,
     /// Print one JSON object
@@ -42,7 +43,7 @@ pub fn run(options: &Options) -> ExitCode {
 }
 
 fn recover(options: &Options) -> Result<()> {
-    let found = examine_with_log(&options.directory, options.wal_dir.as_deref())?;
+    let found = examine_or_salvage(&options.directory, options.wal_dir.as_deref())?;
     anyhow::ensure!(
         found.founds_clusters || options.save.is_none(),
         "--save: a new cluster cannot be created from the state of a {} member; start the member as it is, because it needs no quorum",
@@ -61,14 +62,21 @@ fn recover(options: &Options) -> Result<()> {
 }
 
 fn as_json(found: &Holding) -> String {
-    let state = |revision: i64, keys: u64| json!({ "revision": revision, "keys": keys });
+    let state = |state: &State| {
+        let lost = state.lost_values.iter().map(|lost| {
+            json!({ "key": lost.key.escape_ascii().to_string(), "revision": lost.revision, "current": lost.is_current })
+        });
+        json!({ "revision": state.revision, "keys": state.keys, "lost_values": lost.collect::<Vec<_>>() })
+    };
     let told = json!({
         "member": format!("{:x}", found.member.0),
         "cluster": format!("{:x}", found.cluster),
         "protocol": found.protocol,
         "voters": found.voters,
-        "decided": state(found.decided.revision, found.decided.keys),
-        "everything": state(found.everything.revision, found.everything.keys),
+        "decided": state(&found.decided),
+        "everything": state(&found.everything),
+        "damage": found.damage,
+        "lost": found.losses,
     });
     told.to_string() + "\n"
 }
@@ -92,16 +100,28 @@ fn in_words(options: &Options, found: &Holding) -> String {
         "  possibly missing    revisions after {}. Run `synod recover` on the other members to compare\n",
         everything.revision
     );
+    text += &losses(found, if options.decided { decided } else { everything });
     if options.save.is_none() && found.founds_clusters {
         let force = format!(
             "synod serve --data-dir {directory} --force-new-cluster ... (the member's other flags as before)"
         );
         let save = format!("synod recover {directory} --save FILE, then synod snapshot restore FILE ...");
         text += "\nTo continue with this member, once the other members are permanently stopped:\n";
-        if found.protocol == "raft" {
+        if found.protocol == "raft" && found.damage.is_none() {
             text += &format!("  {force}\n");
         }
         text += &format!("  {save}\n");
     }
     text
+}
+
+/// The lines about damage, and about all that `state` lacks because of it.
+fn losses(found: &Holding, state: &State) -> String {
+    let values = state.lost_values.iter().map(|lost| {
+        let effect = if lost.is_current { "the key is left out" } else { "an earlier version" };
+        format!("the value of '{}' at revision {}: {effect}", lost.key.escape_ascii(), lost.revision)
+    });
+    let lost =
+        found.losses.iter().cloned().chain(values).map(|what| format!("  lost                {what}\n"));
+    found.damage.iter().map(|damage| format!("  damaged             {damage}\n")).chain(lost).collect()
 }

@@ -43,18 +43,21 @@ pub(crate) fn put(plain: &mut Vec<u8>, rev: Rev, value: &[u8]) {
     plain.extend_from_slice(value);
 }
 
-/// The value of a revision in a plain block.
-pub(crate) fn find(mut plain: &[u8], rev: Rev) -> Option<&[u8]> {
-    loop {
+/// The values of a plain block.
+pub(crate) fn entries(mut plain: &[u8]) -> impl Iterator<Item = (Rev, &[u8])> {
+    std::iter::from_fn(move || {
         let (main, rest) = plain.split_first_chunk()?;
         let (sub, rest) = rest.split_first_chunk()?;
         let (length, rest) = rest.split_first_chunk()?;
         let (value, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-        if (i64::from_le_bytes(*main), u32::from_le_bytes(*sub)) == (rev.main, rev.sub) {
-            return Some(value);
-        }
         plain = rest;
-    }
+        Some((Rev { main: i64::from_le_bytes(*main), sub: u32::from_le_bytes(*sub) }, value))
+    })
+}
+
+/// The value of a revision in a plain block.
+pub(crate) fn find(plain: &[u8], rev: Rev) -> Option<&[u8]> {
+    entries(plain).find(|(found, _)| *found == rev).map(|(_, value)| value)
 }
 
 fn checksum(file: u64, offset: u64, bytes: &[u8]) -> [u8; 4] {
@@ -93,4 +96,13 @@ pub(crate) fn unpack(stored: &[u8], file: u64, offset: u64, plain_bytes: usize) 
     let plain =
         DECOMPRESSOR.with_borrow_mut(|decompressor| decompressor.decompress(frame, plain_bytes)).ok()?;
     (plain.len() == plain_bytes).then(|| plain.into())
+}
+
+/// The stored length and the plain form of the block at the start of `bytes`, if an intact one is there.
+pub(crate) fn recognise(bytes: &[u8], file: u64, offset: u64) -> Option<(usize, Bytes)> {
+    let number = |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
+    // Spares a checksum at nearly every offset of a damaged stretch.
+    number(HEADER_BYTES).filter(|magic| *magic == zstd::zstd_safe::MAGICNUMBER)?;
+    let stored = bytes.get(..HEADER_BYTES + number(4)? as usize)?;
+    Some((stored.len(), unpack(stored, file, offset, number(8)? as usize)?))
 }

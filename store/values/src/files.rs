@@ -135,7 +135,12 @@ impl Files {
         Arc::new(Files {
             options,
             disk,
-            shared: Arc::new(Shared { cache, blocks_read: 0.into(), reads_failed: 0.into() }),
+            shared: Arc::new(Shared {
+                cache,
+                blocks_read: 0.into(),
+                reads_failed: 0.into(),
+                relied_on: Mutex::default(),
+            }),
             queue: Mutex::default(),
             queued: Condvar::new(),
             fresh: Mutex::default(),

@@ -9,7 +9,7 @@
 //! - [`Files`]: the files and the cache of one member; sealing and deleting
 //! - [`Reader`]: reading, with or without waiting for the disk
 //! - `reclaim`: rewriting files that hold mostly compacted values; `table`: the list of runs in a snapshot
-//! - `repair`: the scrub, and replacing the runs of damaged files
+//! - `repair`: the scrub, and replacing the runs of damaged files; `scan`: finding blocks without a table
 //! - `block`, `segment`: the format; `scratch`: nameless files for commands that have no data directory
 //!
 //! All access to a member's files goes through [`synod_wal::Disk`], so the simulator injects its faults here, too.
@@ -21,6 +21,7 @@ mod reader;
 mod reclaim;
 mod repair;
 mod run;
+mod scan;
 mod scratch;
 mod segment;
 mod table;
@@ -30,6 +31,8 @@ pub use files::{Files, Numbers, Options};
 pub use reader::{Place, Reader, Stored};
 pub use reclaim::Reclaimed;
 pub use repair::{DamagedRun, Rewritten};
+pub use scan::BlockIndex;
+pub use synod_wal::{Disk, RawFile};
 pub use table::Table;
 pub use values::Values;
 

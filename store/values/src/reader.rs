@@ -68,13 +68,14 @@ pub struct Reader {
     budget: usize,
     fills_cache: bool,
     logs_failures: bool,
+    uses_cache: bool,
     /// Neighbouring revisions share a block.
     last: Option<(Key, Bytes)>,
 }
 
 impl Default for Reader {
     fn default() -> Reader {
-        Reader { budget: AT_ONCE_BYTES, fills_cache: true, logs_failures: true, last: None }
+        Reader { budget: AT_ONCE_BYTES, fills_cache: true, logs_failures: true, uses_cache: true, last: None }
     }
 }
 
@@ -85,10 +86,10 @@ impl Reader {
         Reader { fills_cache: false, ..Reader::default() }
     }
 
-    /// As [`Reader::passing`], for a file that is known to be damaged: failures are not logged.
+    /// As [`Reader::passing`], for a file that is known to be damaged: it shows what the disk has, and logs no failure.
     #[must_use]
     pub fn salvaging() -> Reader {
-        Reader { logs_failures: false, ..Reader::passing() }
+        Reader { logs_failures: false, uses_cache: false, ..Reader::passing() }
     }
 
     /// The value, if neither the disk nor much work is needed: its block is in the cache, or in the system's.
@@ -138,11 +139,13 @@ impl Reader {
     fn cached(&self, stored: &Stored) -> Option<Bytes> {
         match &self.last {
             Some((key, plain)) if *key == stored.key() => Some(plain.clone()),
-            _ => stored.segment.shared.cache.get(stored.key()),
+            _ if self.uses_cache => stored.segment.shared.cache.get(stored.key()),
+            _ => None,
         }
     }
 
     fn keep(&mut self, stored: &Stored, plain: Bytes) -> Bytes {
+        assert_eq!(plain.len(), stored.plain_bytes as usize, "only a whole block is kept");
         if self.fills_cache {
             stored.segment.shared.cache.insert(stored.key(), &plain);
         }

@@ -1,22 +1,42 @@
 //! Finds damaged segments, and replaces their runs.
 //!
 //! A segment is marked by the scrub or by a failed read. Each of its runs is then written again elsewhere, from what the
-//! caller could read or got from peers. The file is deleted like any other that nothing needs.
+//! caller could find. Values without a copy stay behind in *remnants*, which keep the file. Otherwise it is deleted like
+//! any other that nothing needs.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use synod_core::Index;
+use synod_core::repair::LogNeed;
 
 use crate::run::{Run, Sealed};
 use crate::segment::{self, HEADER, Segment, damaged, within};
 use crate::values::Values;
-use crate::{Files, Rev, block};
+use crate::{Files, Place, Rev, block};
+
+/// Unfinished snapshots whose files of values are watched for damage; older ones have failed.
+const NOTED_SNAPSHOTS_MAX: usize = 8;
 
 /// A run in a damaged segment.
 #[derive(Debug)]
 pub struct DamagedRun(Arc<Run>);
+
+impl DamagedRun {
+    /// The size of its values.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.0.bytes
+    }
+
+    /// Whether an earlier repair has found no copy of its values.
+    #[must_use]
+    pub fn is_remnant(&self) -> bool {
+        self.0.is_remnant
+    }
+}
 
 /// The runs that replace a damaged one.
 #[derive(Debug)]
@@ -62,13 +82,61 @@ impl Values {
         found.into_values().collect()
     }
 
-    /// Writes the values of a damaged run that are still needed, for [`Values::swap`].
+    /// Writes the values of a damaged run that are still needed, for [`Values::swap`]. Those that are `None` stay where
+    /// they are.
     ///
     /// # Errors
     /// If they cannot be written.
-    pub fn rewrite_run(&self, run: DamagedRun, values: BTreeMap<Rev, Bytes>) -> io::Result<Rewritten> {
-        let files = self.files.as_ref().expect("a run is in a file");
-        Ok(Rewritten { old: run.0, new: files.write_survivors(values.into_iter().map(Ok))? })
+    pub fn rewrite_run(&self, run: DamagedRun, values: &[(Rev, Option<Bytes>)]) -> io::Result<Rewritten> {
+        let (files, old) = (self.files.as_ref().expect("a run is in a file"), run.0);
+        assert!(values.is_sorted_by(|one, next| one.0 < next.0), "each value is written once, in order");
+        assert!(values.last().is_none_or(|(rev, _)| *rev <= old.last), "the values are those of the run");
+        let stored = |rev| match old.find(rev) {
+            Some(Place::Disk(stored)) => stored,
+            _ => unreachable!("a damaged run is sealed"),
+        };
+        let block_if_missing =
+            |(rev, value): &(Rev, Option<Bytes>)| value.is_none().then(|| stored(*rev).offset);
+        let mut new = Vec::new();
+        for stretch in values.chunk_by(|one, next| block_if_missing(one) == block_if_missing(next)) {
+            if let [.., (last, None)] = stretch {
+                new.push(Arc::new(Run::remnant(stored(*last))));
+            } else {
+                let found = stretch.iter().filter_map(|(rev, value)| Some(Ok((*rev, value.clone()?))));
+                new.extend(files.write_survivors(found)?);
+            }
+        }
+        assert!(new.iter().all(|run| run.sealed().is_some()), "copies are durable before they replace a run");
+        Ok(Rewritten { old, new })
+    }
+
+    /// Whether other files may hold the last copy of a value.
+    #[must_use]
+    pub fn log_need(&self) -> LogNeed {
+        match self.has_damage() {
+            false => LogNeed::None,
+            true if self.runs.iter().all(|run| run.is_remnant || !is_damaged(run)) => LogNeed::Precaution,
+            true => LogNeed::LastCopy,
+        }
+    }
+
+    /// Records what [`Values::refers_to_damage`] needs to know of this state's snapshot.
+    pub(crate) fn note_reliance(&self, files: &Files, at: Index) {
+        let runs = self.runs.iter().filter(|run| !run.is_remnant).filter_map(|run| run.sealed());
+        let mut segments: Vec<_> = runs.map(|run| Arc::downgrade(&run.segment)).collect();
+        segments.dedup_by(|one, other| one.ptr_eq(other));
+        let mut relied_on = files.shared.relied_on.lock();
+        if relied_on.len() >= NOTED_SNAPSHOTS_MAX {
+            relied_on.pop_first();
+        }
+        relied_on.insert(at, segments);
+    }
+
+    /// Whether the snapshot that was just written at `at` names a damaged run from before its repair.
+    #[must_use]
+    pub fn refers_to_damage(&self, at: Index) -> bool {
+        let segments = self.files.as_ref().and_then(|files| files.shared.relied_on.lock().remove(&at));
+        segments.iter().flatten().filter_map(Weak::upgrade).any(|segment| segment.is_damaged())
     }
 
     /// Replaces a damaged run, if this state still has it.

@@ -18,6 +18,8 @@ pub(crate) struct Run {
     pub(crate) last: Rev,
     /// The size of its plain blocks.
     pub(crate) bytes: u64,
+    /// Whether a repair has left it in a damaged segment, for values of which it found no copy.
+    pub(crate) is_remnant: bool,
     /// Emptied once `sealed` is set.
     plain: Mutex<Vec<Plain>>,
     sealed: OnceLock<Sealed>,
@@ -43,16 +45,26 @@ pub(crate) struct Block {
 impl Run {
     /// A run of at least one block.
     pub(crate) fn new(plain: Vec<Plain>) -> Run {
+        assert!(plain.is_sorted_by(|one, next| one.last < next.last), "revisions ascend through a run");
         let last = plain.last().expect("a run has a block").last;
         let bytes = plain.iter().map(|block| block.bytes.len() as u64).sum();
-        Run { last, bytes, plain: Mutex::new(plain), sealed: OnceLock::new() }
+        Run { last, bytes, is_remnant: false, plain: Mutex::new(plain), sealed: OnceLock::new() }
     }
 
     /// A run that a snapshot names.
     pub(crate) fn found(sealed: Sealed) -> Run {
+        sealed.assert_valid();
         let last = sealed.blocks.last().expect("a run has a block").last;
         let bytes = sealed.blocks.iter().map(|block| u64::from(block.plain_bytes)).sum();
-        Run { last, bytes, plain: Mutex::default(), sealed: sealed.into() }
+        Run { last, bytes, is_remnant: false, plain: Mutex::default(), sealed: sealed.into() }
+    }
+
+    /// A run for the missing values of one damaged block, the last of which is `stored`.
+    pub(crate) fn remnant(stored: Stored) -> Run {
+        let Stored { segment, offset, bytes, plain_bytes, rev } = stored;
+        assert!(segment.is_damaged(), "only a damaged segment lacks values");
+        let blocks = [Block { last: rev, end: bytes, plain_bytes }].into();
+        Run { is_remnant: true, ..Run::found(Sealed { segment, offset, blocks }) }
     }
 
     pub(crate) fn sealed(&self) -> Option<&Sealed> {
@@ -66,6 +78,12 @@ impl Run {
 
     /// The blocks are durable at this place.
     pub(crate) fn seal(&self, sealed: Sealed) {
+        sealed.assert_valid();
+        assert_eq!(
+            sealed.blocks.last().map(|block| block.last),
+            Some(self.last),
+            "a run is sealed as a whole"
+        );
         self.sealed.set(sealed).expect("a run is sealed once");
         let _freed_without_the_lock = std::mem::take(&mut *self.plain.lock());
     }
@@ -83,6 +101,15 @@ impl Run {
 }
 
 impl Sealed {
+    fn assert_valid(&self) {
+        let ascends = |one: &Block, next: &Block| one.last < next.last && one.end <= next.end;
+        assert!(self.blocks.is_sorted_by(ascends), "revisions and offsets ascend through a run");
+        assert!(
+            self.offset + self.bytes() <= self.segment.length(),
+            "a run is in the synced part of its segment"
+        );
+    }
+
     /// Its size on disk.
     pub(crate) fn bytes(&self) -> u64 {
         self.blocks.last().map_or(0, |block| block.end.into())
@@ -91,6 +118,7 @@ impl Sealed {
     /// The value of `rev` in the block with this number.
     pub(crate) fn stored(&self, number: usize, rev: Rev) -> Stored {
         let (start, block) = (number.checked_sub(1).map_or(0, |it| self.blocks[it].end), self.blocks[number]);
+        assert!(rev <= block.last, "a value is read from the block that covers its revision");
         Stored {
             segment: self.segment.clone(),
             offset: self.offset + u64::from(start),

@@ -3,10 +3,13 @@
 //! A file `values-NUMBER` begins with the magic `SYNODVAL` and the format version (u32, little-endian); blocks follow.
 //! A crash may leave anything after the last synced block, which nothing refers to.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 use std::{fmt, io};
 
+use parking_lot::Mutex;
+use synod_core::Index;
 use synod_wal::{Disk, DiskFile};
 
 use crate::cache::Cache;
@@ -29,6 +32,8 @@ pub(crate) struct Shared {
     pub(crate) cache: Cache,
     pub(crate) blocks_read: AtomicU64,
     pub(crate) reads_failed: AtomicU64,
+    /// For each snapshot that is being written, the segments in which it expects intact values.
+    pub(crate) relied_on: Mutex<BTreeMap<Index, Vec<Weak<Segment>>>>,
 }
 
 /// An open segment.
@@ -59,7 +64,7 @@ impl Segment {
                 false => Err(damaged("it is damaged, or was written by a newer release")),
             }
         };
-        let (length, file) = open().map_err(|error| within(&path, &error))?;
+        let (length, file) = open().map_err(|error| within(&path, &of_read(error)))?;
         Ok(Segment { number, path, file, length: length.into(), is_damaged: false.into(), shared })
     }
 
@@ -69,8 +74,8 @@ impl Segment {
 
     /// Marks the segment for a repair, if this failure of a read is the file's fault.
     pub(crate) fn failed(&self, error: io::Error) -> io::Error {
-        let is_damage = synod_core::repair::is_damage(&error) || synod_wal::is_media_error(&error);
-        self.is_damaged.fetch_or(is_damage, Relaxed);
+        let error = of_read(error);
+        self.is_damaged.fetch_or(synod_core::repair::is_damage(&error), Relaxed);
         error
     }
 
@@ -87,6 +92,11 @@ impl fmt::Debug for Segment {
 
 pub(crate) fn damaged(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.into())
+}
+
+/// Turns an unreadable sector into damage, before a wrapper hides the system's error number.
+fn of_read(error: io::Error) -> io::Error {
+    if synod_wal::is_media_error(&error) { damaged(format!("it cannot be read: {error}")) } else { error }
 }
 
 /// The same error, with the file that it concerns.

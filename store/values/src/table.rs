@@ -34,6 +34,7 @@ impl Values {
         let runs: Vec<&Sealed> = self.sealed_runs().iter().filter_map(|run| run.sealed()).collect();
         let segments: BTreeSet<u64> = runs.iter().map(|run| run.segment.number).collect();
         files.keep_for(at, segments.iter().copied());
+        self.note_reliance(files, at);
         let (mut out, mut last) = (BytesMut::new(), Rev::default());
         put_u64(&mut out, segments.len() as u64);
         segments.iter().for_each(|number| put_u64(&mut out, *number));
@@ -44,6 +45,7 @@ impl Values {
             }
             let mut start = 0;
             for block in &run.blocks {
+                assert!(block.last > last, "a table that is written can be read: its revisions ascend");
                 put_u64(&mut out, (block.last.main - last.main) as u64);
                 for number in [block.last.sub, block.end - start, block.plain_bytes] {
                     put_u64(&mut out, number.into());

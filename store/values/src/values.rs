@@ -125,6 +125,7 @@ impl Values {
     }
 
     pub(crate) fn set_runs(&mut self, runs: Vec<Arc<Run>>) {
+        assert!(runs.is_sorted_by(|one, next| one.last < next.last), "revisions ascend through the runs");
         self.runs_bytes = runs.iter().map(|run| run.bytes).sum();
         self.runs = Arc::new(runs);
     }

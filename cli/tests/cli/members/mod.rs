@@ -6,6 +6,7 @@ mod failover;
 mod leadership;
 mod repair;
 mod replacement;
+mod salvage;
 
 use std::{fs, thread};
 

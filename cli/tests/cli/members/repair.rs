@@ -13,12 +13,12 @@ use crate::common::{Cluster, Member, base64, eventually, until};
 const KEYS: u64 = 70;
 
 /// 40 KB that compress to half.
-fn value(number: u64) -> String {
+pub(super) fn value(number: u64) -> String {
     let mut rng = Rng::new(number);
     (0..2500).map(|_| format!("{:016x}", rng.next_u64())).collect()
 }
 
-fn write(cluster: &Cluster, key: &str, value: &str) -> i64 {
+pub(super) fn write(cluster: &Cluster, key: &str, value: &str) -> i64 {
     eventually("a write", || cluster.members[0].client().put(key, value).ok())
 }
 
@@ -33,18 +33,18 @@ fn filled(flag: &str) -> Cluster {
     cluster
 }
 
-fn files(member: &Member, prefix: &str) -> Vec<PathBuf> {
+pub(super) fn files(member: &Member, prefix: &str) -> Vec<PathBuf> {
     let all =
         ["member", "member/wal"].into_iter().flat_map(|dir| fs::read_dir(member.data.join(dir))).flatten();
     let named = all.flatten().filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
     named.map(|file| file.path()).collect()
 }
 
-fn find(path: &Path, text: &str) -> Option<usize> {
+pub(super) fn find(path: &Path, text: &str) -> Option<usize> {
     String::from_utf8(fs::read(path).ok()?.iter().map(|byte| byte & 0x7f).collect()).ok()?.find(text)
 }
 
-fn overwrite(path: &Path, offset: usize) {
+pub(super) fn overwrite(path: &Path, offset: usize) {
     File::options()
         .write(true)
         .open(path)
@@ -52,7 +52,7 @@ fn overwrite(path: &Path, offset: usize) {
         .expect("written");
 }
 
-fn spoil(member: &Member, prefix: &str, how: &str) {
+pub(super) fn spoil(member: &Member, prefix: &str, how: &str) {
     assert!(!files(member, prefix).is_empty(), "no {prefix}");
     for path in files(member, prefix) {
         match how {

@@ -418,7 +418,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         for (to, packet) in self.snapshots.packets.drain(..) {
             world.io().send(to, packet);
         }
-        undeliverable.extend(self.snapshots.transfers.pump(now, |effect| effect.pass_to(world.io())));
+        undeliverable.extend(self.snapshots.transfers.pump(now, |effect| {
+            self.snapshots.is_damaged |= effect.is_damage();
+            effect.pass_to(world.io());
+        }));
         world.io().dispatch();
         self.retain_for_peers(now);
         for peer in undeliverable {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use synod_core::repair::LogNeed;
 use synod_core::{
     Delivery, Index, Input, Lsn, Machine, NodeId, Protocol, SnapshotPlaces, SnapshotRef, Special, Time,
 };
@@ -28,6 +29,10 @@ pub(super) struct Snapshots<P: Protocol> {
     bases: Bases,
     /// The snapshot that is being written.
     pub(super) writing: Option<Index>,
+    /// The last snapshot that was taken of the machine's own state, and not of a merged one.
+    frozen: Option<Index>,
+    /// Whether a transfer has found a snapshot damaged.
+    pub(super) is_damaged: bool,
     /// The last write failed, and the next attempt is not scheduled yet.
     write_failed: bool,
     write_again_at: Option<Time>,
@@ -62,6 +67,8 @@ impl<P: Protocol> Snapshots<P> {
             bases: Bases::new(found.as_ref().map(|snapshot| snapshot.at)),
             newest: found,
             writing: None,
+            frozen: None,
+            is_damaged: false,
             write_failed: false,
             write_again_at: None,
             is_wanted: false,
@@ -192,6 +199,11 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         if self.snapshots.newest.as_ref().is_some_and(|newest| newest.at >= snapshot.at) {
             return; // A peer's newer snapshot was installed meanwhile.
         }
+        if self.snapshots.frozen == Some(snapshot.at)
+            && self.machine.tuning().is_some_and(|tuning| tuning.refers_to_damage(snapshot.at))
+        {
+            return self.save_failed();
+        }
         self.snapshots.growth.measured(snapshot.bytes);
         self.snapshots.newest = Some(snapshot.clone());
         self.snapshots.checkpoint_due = true;
@@ -278,6 +290,11 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         self.snapshots.is_wanted = true;
     }
 
+    /// Whether a snapshot could not be sent since the last call, because its file is damaged.
+    pub fn take_snapshot_damage(&mut self) -> bool {
+        std::mem::take(&mut self.snapshots.is_damaged)
+    }
+
     /// Starts a snapshot if one is due or wanted, and none is being written.
     pub(super) fn consider_snapshot<W: World<P, M>>(&mut self, now: Time, world: &mut W) {
         if P::SNAPSHOTS == SnapshotPlaces::AsDelivered {
@@ -320,13 +337,23 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             return;
         }
         self.snapshots.write_again_at = None;
+        let is_needed = is_wanted || again || frees_space;
+        let is_held = match self.machine.tuning().map_or(LogNeed::None, |tuning| tuning.log_need()) {
+            LogNeed::None => false,
+            LogNeed::Precaution => !is_needed && self.snapshots.growth.may_hold_log(),
+            LogNeed::LastCopy => true,
+        };
+        if is_held {
+            self.snapshots.is_wanted = is_needed;
+            return;
+        }
         self.freeze(at, now, world);
     }
 
     /// Writes the state after the delivery at `at` in the background.
     pub(super) fn freeze<W: World<P, M>>(&mut self, at: Index, now: Time, world: &mut W) {
         self.claim_place(at);
-        self.snapshots.writing = Some(at);
+        (self.snapshots.writing, self.snapshots.frozen) = (Some(at), Some(at));
         self.snapshots.growth.restart(at);
         let at = if Mutant::SnapshotBehindItself.is_on() && at.0 > 1 { at.previous() } else { at };
         self.step(now, Input::Freezing(at));

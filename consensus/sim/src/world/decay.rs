@@ -37,7 +37,7 @@ fn identity(node: NodeId) -> Identity {
 }
 
 /// The files with this prefix, and their lengths.
-fn files(disk: &SimDisk, prefix: &str) -> Vec<(String, usize)> {
+pub(super) fn files(disk: &SimDisk, prefix: &str) -> Vec<(String, usize)> {
     disk.files().into_iter().filter(|(name, length)| name.starts_with(prefix) && *length > 0).collect()
 }
 
@@ -91,18 +91,17 @@ impl<F: Family, S: Subject> World<F, S> {
         (node.noted, node.is_decayed) = (noted.unwrap_or_default(), true);
     }
 
-    pub(super) fn decay(&mut self, draw: u64, down: Duration) {
-        let (mut rng, voters) = (Rng::new(draw), self.voters());
+    /// Whether the run has damage that must be repaired.
+    pub(super) fn has_repairs(&self) -> bool {
+        self.plan.faults.has(FaultKind::Decay) || self.plan.faults.has(FaultKind::ReadError)
+    }
+
+    pub(super) fn can_repair_from_peers(&self, voters: &[NodeId]) -> bool {
         // Earlier damage has taken copies, and a member that stays away can block a repair.
         let is_ready = |id: &NodeId| {
             let node = &self.nodes[id.0 as usize - 1];
             node.has_run && node.health == Health::Fine && node.known.addresses.len() > 1
         };
-        if voters.len() < 2 || !voters.iter().all(is_ready) || self.nodes.iter().any(|node| node.is_decayed) {
-            return;
-        }
-        let one = self.leader().filter(|id| voters.contains(id) && rng.chance(0.4));
-        let one = one.unwrap_or(voters[rng.below(voters.len() as u64) as usize]);
         // While the members change, the others' copies may leave with them.
         let is_stable = self.nodes.iter().filter(|node| voters.contains(&node.id)).all(|node| {
             let protocol = node.running.as_ref().map(|running| running.replica().protocol());
@@ -110,10 +109,22 @@ impl<F: Family, S: Subject> World<F, S> {
                 .filter(|protocol| F::copies_on_majority(protocol))
                 .map(|protocol| protocol.status().members);
             !self.plan.changes_members()
-                || latest.is_some_and(|it| !it.is_joint() && it.voters.iter().eq(&voters))
+                || latest.is_some_and(|it| !it.is_joint() && it.voters.iter().eq(voters))
         });
+        voters.len() > 1
+            && is_stable
+            && voters.iter().all(is_ready)
+            && !self.nodes.iter().any(|node| node.is_decayed)
+    }
+
+    pub(super) fn decay(&mut self, draw: u64, down: Duration) {
+        let (mut rng, voters) = (Rng::new(draw), self.voters());
+        if !self.can_repair_from_peers(&voters) {
+            return;
+        }
+        let one = self.leader().filter(|id| voters.contains(id) && rng.chance(0.4));
+        let one = one.unwrap_or(voters[rng.below(voters.len() as u64) as usize]);
         match rng.below(5) {
-            _ if !is_stable => {}
             0 if voters.len() > 2 => self.decay_while_running(one, &mut rng),
             1 | 2 if voters.len() > 2 => {
                 let others = voters.iter().copied().filter(|id| *id != one && rng.chance(0.5));
@@ -148,16 +159,20 @@ impl<F: Family, S: Subject> World<F, S> {
                 spoil(&disk, &file, rng);
             }
         }
-        // With the end of its log, it may forget what nobody relies on: its own candidacy, or an undecided entry.
-        if self.salvage(id, &disk) == Some(false) {
+        self.excuse_lost_end(id);
+        self.fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, || {
+            "its files are changed, truncated or deleted".to_owned()
+        });
+    }
+
+    /// With the end of its log, a replica may forget what nobody relies on: its own candidacy, or an undecided entry.
+    pub(super) fn excuse_lost_end(&mut self, id: NodeId) {
+        if self.salvage(id, self.disk(id)) == Some(false) {
             let decided = self.nodes.iter().map(|node| node.shown_upto).max().unwrap_or_default();
             self.node(id)
                 .promised
                 .retain(|it| it.place.is_none() && it.holds.is_some_and(|(at, _)| at <= decided));
         }
-        self.fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, || {
-            "its files are changed, truncated or deleted".to_owned()
-        });
     }
 
     /// If a replica's log is damaged, whether it knows what it has lost.
@@ -249,15 +264,14 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// The damage that a running replica's scrub finds.
-    fn scrub(&self, id: NodeId) -> Option<String> {
+    pub(super) fn scrub(&self, id: NodeId) -> Option<String> {
         let running = self.nodes[id.0 as usize - 1].running.as_ref()?;
         running.storage.scrubber().check(&mut |_| true).err()?.damage()
     }
 
     /// At the end of a run: the scrub must find nothing on a disk that was never damaged.
     pub(super) fn judge_scrubs(&mut self) {
-        let mut sound =
-            self.nodes.iter().filter(|node| !node.harmed && !self.plan.faults.has(FaultKind::Decay));
+        let mut sound = self.nodes.iter().filter(|node| !node.harmed && !self.has_repairs());
         if let Some((id, damage)) = sound.find_map(|node| Some((node.id, self.scrub(node.id)?))) {
             self.broken((
                 "the scrub is right",
@@ -268,7 +282,10 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// After a checkpoint: a replica that is whole again must have every promise that it had made.
     pub(super) fn judge_repair(&mut self, id: NodeId, was_repairing: bool) {
-        if !was_repairing && !self.node(id).is_decayed || self.scrub(id).is_some() {
+        if !was_repairing && !self.node(id).is_decayed
+            || self.scrub(id).is_some()
+            || self.repairs_own_files(id)
+        {
             return;
         }
         self.counts.repaired += 1;

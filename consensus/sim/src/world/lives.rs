@@ -212,6 +212,10 @@ impl<F: Family, S: Subject> World<F, S> {
         let (node, error) = (self.node(id), halt.to_string());
         let is_unknown = match halt {
             Halt::UnknownCommand { .. } => true,
+            // The server reopens its directory.
+            Halt::Unreadable { .. } if node.is_decayed && node.disk.died_at().is_none() => {
+                return self.crash(id, None, self.plan.election / 4);
+            }
             Halt::Unreadable { .. } => false,
             Halt::Restore { source, .. } => source.kind() == std::io::ErrorKind::Unsupported,
         };

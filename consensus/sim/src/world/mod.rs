@@ -26,6 +26,7 @@ mod operator;
 mod outside;
 mod phases;
 mod quorums;
+mod read_errors;
 mod releases;
 mod requests;
 mod sending;
@@ -80,6 +81,7 @@ enum Event<F: Family, S: Subject> {
     Mark { node: NodeId, life: u64 },
     Connection(connections::Step),
     Pings,
+    RepairStep { node: NodeId, life: u64 },
     Watch { watcher: usize },
     Start { node: NodeId },
     Call { client: usize },
@@ -409,6 +411,7 @@ impl<F: Family, S: Subject> World<F, S> {
             Event::LogRetry { node, life } => self.try_for_room(node, life),
             Event::Mark { node, life } => self.mark(node, life),
             Event::Connection(step) => self.step_connection(step),
+            Event::RepairStep { node, life } => self.repair_step(node, life),
             Event::Pings => self.ping(),
             Event::Watch { watcher } => self.watch(watcher),
             Event::Start { node } => self.start(node),

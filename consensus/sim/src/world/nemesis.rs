@@ -181,6 +181,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 }
             }
             Fault::Decay { draw, down } => self.decay(draw, down),
+            Fault::ReadError { draw, down } => self.read_error(draw, down),
             Fault::Grow { voters, draw } => self.grow(voters, draw),
             Fault::NewCommand { draw } => self.send_new_command(draw),
             Fault::Kill { target, .. }

@@ -169,6 +169,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 let took = self.now.since(began);
                 self.calling = Calling::No;
                 self.run_until(self.now + self.plan.answer * 3);
+                self.judge_own_files(core);
                 self.compare(core);
                 return Recovery::After(took);
             }

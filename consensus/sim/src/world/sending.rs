@@ -129,6 +129,9 @@ impl<F: Family, S: Subject> World<F, S> {
         {
             self.heard_by_liars.hear(from, message.clone());
         }
+        if let Envelope::Service(message) = packet {
+            return self.on_repair_message(from, to, message);
+        }
         self.with(to, |member, now| member.receive(now, from, packet));
     }
 

@@ -9,13 +9,13 @@ use synod_replica::Opening;
 
 use super::World;
 use crate::family::{Family, Finality, Reads};
-use crate::faults::FaultKind;
 use crate::subject::Subject;
 
 impl<F: Family, S: Subject> World<F, S> {
     /// Compares what clients can see now with what they could see before.
     pub(super) fn judge_shown(&mut self, id: NodeId) {
         let finality = F::finality(&self.plan.options);
+        let has_repairs = self.has_repairs();
         let node = &mut self.nodes[id.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
         let opening = running.replica().opening();
@@ -35,7 +35,7 @@ impl<F: Family, S: Subject> World<F, S> {
             // A restart may find a chain with more work and fewer blocks on its disk: the family checks that.
             _ if finality == Finality::Probable => running.known,
             // A repair may have replaced a history that a failover has lost.
-            _ if finality == Finality::Revocable && self.plan.faults.has(FaultKind::Decay) => Index::ZERO,
+            _ if finality == Finality::Revocable && has_repairs => Index::ZERO,
             // Such a protocol shows only durable state, so it needs no other member at the start.
             _ if F::READS == Reads::Local => before,
             // A failover may have lost visible state.

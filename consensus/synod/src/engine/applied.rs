@@ -37,14 +37,16 @@ impl AppliedFile {
     /// # Errors
     /// If the file cannot be opened or created.
     pub fn open(directory: &Path, sequence: u64) -> io::Result<(AppliedFile, Index)> {
-        let options = &mut File::options();
-        let file = options
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(0o600)
-            .open(directory.join(NAME))?;
+        let path = directory.join(NAME);
+        let open =
+            || File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
+        let file = match open().and_then(|file| file.read_at(&mut [0; BYTES], 0).map(|_| file)) {
+            // A write to a part of an unreadable sector would fail too.
+            Err(error) if synod_wal::is_media_error(&error) => {
+                std::fs::remove_file(&path).and_then(|()| open())?
+            }
+            opened => opened?,
+        };
         let at = position(&file, sequence);
         let tracker = AppliedTracker::new(AppliedNote { at, sequence }, sequence);
         let state = State { file, tracker, failed: false };

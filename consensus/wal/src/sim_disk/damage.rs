@@ -1,6 +1,6 @@
 //! Corruption: how a disk damages durable data.
 
-use super::{SECTOR, State};
+use super::{File, SECTOR, State};
 
 /// A kind of corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,11 +27,26 @@ impl super::SimDisk {
         }
     }
 
+    /// From now on, every read of this byte of a file fails with `EIO`.
+    pub fn make_unreadable(&self, name: &str, offset: usize) {
+        let State { files, names, .. } = &mut *self.state();
+        if let Some(file) = names.get(name).and_then(|inode| files.get_mut(inode)) {
+            file.unreadable.push(offset);
+        }
+    }
+
     /// Deletes a file, durably.
     pub fn delete(&self, name: &str) {
         let mut state = self.state();
         state.names.remove(name);
         state.names_durable.remove(name);
+    }
+}
+
+impl File {
+    pub(super) fn check_readable(&self, offset: usize, length: usize) -> std::io::Result<()> {
+        let is_hit = self.unreadable.iter().any(|bad| (offset..offset + length).contains(bad));
+        if is_hit { Err(rustix::io::Errno::IO.into()) } else { Ok(()) }
     }
 }
 

@@ -88,6 +88,8 @@ struct File {
     writes: Vec<Write>,
     /// The number of open handles: a removed file stays readable until the last one is closed.
     open: usize,
+    /// Reads that touch one of these offsets fail.
+    unreadable: Vec<usize>,
 }
 
 #[derive(Clone)]
@@ -263,7 +265,7 @@ impl SimDisk {
             target.next_inode = state.next_inode;
             for (inode, file) in &state.files {
                 let (durable, now, writes) = (file.durable.clone(), file.now.clone(), file.writes.clone());
-                let same = File { durable, now, writes, open: 0 };
+                let same = File { durable, now, writes, open: 0, unreadable: file.unreadable.clone() };
                 target.files.insert(*inode, same);
             }
         }
@@ -546,6 +548,7 @@ impl DiskFile for SimFile {
         let mut state = self.disk.state();
         state.gate.pass(Call::Read, &self.name)?;
         let file = state.files.get(&self.inode).ok_or(io::ErrorKind::NotFound)?;
+        file.check_readable(offset as usize, buffer.len())?;
         if file.now.read(offset as usize, buffer) { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
 

@@ -8,3 +8,4 @@ mod rot;
 mod snapshot;
 mod support;
 mod torn;
+mod unreadable;

@@ -91,6 +91,22 @@ fn sweep(sim: &dyn Simulator) {
     assert!(failures == 0 && repaired > count / 2);
 }
 
+/// Runs the first seeds that draw the fault `read-error`, among crashes and snapshots.
+fn read_errors(sim: &dyn Simulator, nodes: u64) {
+    let faults = FaultSet::parse("read-error,snapshots,kill,power,loss").expect("they exist");
+    let options =
+        RunOptions { nodes: Some(nodes), faults, safety: Duration::from_secs(10), ..RunOptions::default() };
+    let draws =
+        |seed: &u64| sim.draw(*seed, &options).is_ok_and(|plan| plan.faults.has(FaultKind::ReadError));
+    let mut repaired = 0;
+    for seed in (0..).filter(draws).take(crate::seeds(15) as usize) {
+        let outcome = sim.run(seed, &options, Recorder::default()).expect("it was drawn");
+        assert_eq!(outcome.violation, None, "seed {seed}, {nodes} members");
+        repaired += outcome.counts.repaired;
+    }
+    assert!(repaired > 0, "{nodes} members");
+}
+
 macro_rules! tests {
     ($($name:ident: $simulator:ident,)*) => { $(
         mod $name {
@@ -108,6 +124,13 @@ macro_rules! tests {
             fn some_ways_to_damage_four_entries() {
                 let repaired = (0..4096).step_by(13).filter(|case| super::damage($simulator, *case)).count();
                 assert!((150..250).contains(&repaired), "{repaired} of 316");
+            }
+
+            /// Unreadable sectors and damaged values lose nothing, with peers and without.
+            #[test]
+            fn read_errors_are_repaired() {
+                super::read_errors($simulator, 1);
+                super::read_errors($simulator, 3);
             }
 
             /// Damage on any number of replicas, among all other faults, loses nothing and is repaired.

@@ -1,11 +1,15 @@
 //! The production store as a simulated state machine, of the current release or of an older one.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use synod_core::repair::LogNeed;
 use synod_core::{
-    Audience, Command, Index, Level, Machine, Merging, Order, ReadJob, SnapshotRef, Stamp, Tuning, Vector,
+    Audience, Command, Index, Level, Machine, Merging, NodeId, Order, ReadJob, SnapshotRef, Stamp, Time,
+    Tuning, Vector,
 };
 use synod_kv::op::RangeRequest;
 use synod_kv::snapshot::FrozenStore;
@@ -13,9 +17,11 @@ use synod_kv::values::{Files, Options};
 use synod_kv::{OpError, Store, linked};
 use synod_node::Application;
 use synod_sim::machine::{Auditable, mix};
+use synod_sim::own_files::{OwnFiles, RepairEffects};
 use synod_sim::subject::{Disk, Start};
 
 use super::ask::first_pair;
+use super::repair::RepairHost;
 use super::{Answer, Pair, Said, key_name};
 
 /// The store of a simulated replica.
@@ -25,6 +31,7 @@ pub struct SimulatedStore {
     is_older: bool,
     /// It changes from start to start, so members read what they would not write.
     storage: Storage,
+    repair: RepairHost,
 }
 
 /// Where a store keeps its values.
@@ -49,7 +56,7 @@ impl SimulatedStore {
             2 if !start.is_older => Storage::Singly,
             _ => Storage::Memory,
         };
-        SimulatedStore { store, is_older: start.is_older, storage }
+        SimulatedStore { store, is_older: start.is_older, storage, repair: RepairHost::default() }
     }
 
     /// Keeps values on this disk, in blocks, runs and files so small that a run has many.
@@ -77,7 +84,9 @@ impl SimulatedStore {
         if let Some(reclaim) = self.store.take_reclaim() {
             self.store.reclaimed(&reclaim.run());
         }
-        let _ = files.sweep();
+        if self.store.may_sweep() {
+            let _ = files.sweep();
+        }
     }
 
     /// Whether any key is attached to this lease.
@@ -140,12 +149,14 @@ impl Machine for SimulatedStore {
     }
 
     fn freeze(&self) -> FrozenStore {
+        self.repair.note_snapshot(&self.store);
         self.store.freeze()
     }
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
         self.store.files().map_or(Ok(()), |files| linked::announce(source, files))?;
         self.store.restore(source)?;
+        self.repair.note_snapshot(&self.store);
         // A server finds damage when a client reads the value, and answers with an error; the clients here expect none.
         self.store.verify_values()?;
         if self.is_older && self.store.level() > Level::UNANNOUNCED {
@@ -166,6 +177,14 @@ impl Tuning for SimulatedStore {
 
     fn wants_snapshot(&mut self) -> bool {
         self.store.wants_snapshot()
+    }
+
+    fn log_need(&self) -> LogNeed {
+        self.store.log_need()
+    }
+
+    fn refers_to_damage(&self, at: Index) -> bool {
+        self.store.refers_to_damage(at)
     }
 }
 
@@ -192,7 +211,37 @@ impl Application for SimulatedStore {
     }
 }
 
+impl OwnFiles for SimulatedStore {
+    fn parts(&mut self, after: Option<Index>) -> Vec<(String, Range<u64>)> {
+        self.repair.parts(&self.store, after)
+    }
+
+    fn scrub(&mut self) -> bool {
+        let mut last = 0;
+        while let Some((number, _)) = self.store.values().scrub(last, &mut |_| true) {
+            last = number;
+        }
+        self.store.values().has_damage()
+    }
+
+    fn is_repairing(&self) -> bool {
+        self.repair.is_busy() || self.store.values().has_damage()
+    }
+
+    fn step(&mut self, now: Time, interval: Duration, peers: &[NodeId]) -> RepairEffects {
+        self.repair.step(&mut self.store, now, interval, peers)
+    }
+
+    fn receive(&mut self, from: NodeId, message: Bytes) {
+        self.repair.inbox.push((from, message));
+    }
+}
+
 impl Auditable for SimulatedStore {
+    fn own_files(&mut self) -> Option<&mut dyn OwnFiles> {
+        Some(self)
+    }
+
     fn running_digest(&self) -> u64 {
         self.store.digest()
     }

@@ -5,6 +5,7 @@ pub mod history;
 mod leases;
 pub mod lines;
 mod machine;
+mod repair;
 mod watcher;
 mod workload;
 

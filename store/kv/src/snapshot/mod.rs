@@ -23,6 +23,7 @@
 
 mod marks;
 mod read;
+pub(crate) mod remains;
 mod stream;
 mod write;
 
@@ -78,6 +79,14 @@ pub struct FrozenStore {
 }
 
 impl FrozenStore {
+    /// Reads every long value from the disk, and checks it.
+    ///
+    /// # Errors
+    /// For the first block that cannot be read, or is damaged.
+    pub fn verify_values(&self) -> io::Result<()> {
+        self.view.arena.values.verify()
+    }
+
     /// The position of the last command that it contains.
     #[must_use]
     pub fn applied(&self) -> Index {

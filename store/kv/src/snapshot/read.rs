@@ -22,6 +22,7 @@ use crate::marks::Convergent;
 use crate::mutants::Mutant;
 use crate::mvcc::Mvcc;
 use crate::once::Clients;
+use crate::op::{Alarm, MemberAttributes};
 use crate::op_wire::{WireAttributes, decode_alarm};
 use crate::record::put_varint;
 use crate::slot::{Slot, Version};
@@ -46,52 +47,18 @@ impl State {
             let (values, last) = Table(from.part("its table")?).open(files)?;
             (format, arena.values, sealed) = (from.format()?, values, Some(last));
         }
-        if ![FORMAT, FORMAT_CONVERGENT, FORMAT_WISHES, FORMAT_AUTH].contains(&format) {
-            return Err(bad("written in a format that this version does not know"));
-        }
-        let applied = Index(from.number("applied position")?);
-        let revision = from.signed("revision")?;
-        let compacted = from.signed("compacted revision")?.wrapping_sub(1);
-        if !(1..=REVISION_MAX).contains(&revision) || compacted < -1 || compacted > revision {
-            return Err(bad("impossible revisions"));
-        }
-        let quota = from.number("quota")?;
-        let convergent = if format == FORMAT_CONVERGENT { Some(Convergent::read(&mut from)?) } else { None };
-        let mut clients = Clients::default();
-        if [FORMAT_WISHES, FORMAT_AUTH].contains(&format) {
-            clients = Clients::decode_all(from.part("clients")?).map_err(|_| bad("clients"))?;
-            if clients.is_empty() && format == FORMAT_WISHES {
-                return Err(bad("the client table is missing"));
-            }
-        }
-        let mut auth = AuthState::default();
-        if format == FORMAT_AUTH {
-            auth = AuthState::decode_all(from.part("users")?).map_err(|_| bad("users"))?;
-        }
-        let mut alarms = BTreeSet::new();
-        for _ in 0..from.count("alarms")? {
-            let mut bytes = BytesMut::new();
-            put_varint(&mut bytes, from.number("alarm")?);
-            bytes.extend_from_slice(from.take(1)?);
-            alarms.insert(decode_alarm(&mut Reader::new(bytes.freeze())).map_err(|_| bad("alarm"))?);
-        }
-        let mut members = BTreeMap::new();
-        for _ in 0..from.count("members")? {
-            let node = from.number("member")?;
-            let length = from.count("member attributes")?;
-            let attributes = WireAttributes::decode_all(Bytes::copy_from_slice(from.take(length)?));
-            let attributes = attributes.map_err(|_| bad("member attributes"))?;
-            members.insert(node, attributes.0);
-        }
-        let mut leases = Leases::default();
-        for _ in 0..from.count("leases")? {
-            let id = from.signed("lease")?;
-            if id == 0 || leases.get(id).is_some() {
-                return Err(bad("a lease with a missing or duplicate ID"));
-            }
-            let (ttl, remaining) = (from.signed("lease length")?, from.signed("lease remaining")?);
-            leases.insert(id, Lease { ttl, remaining, ..Lease::default() });
-        }
+        let Head {
+            applied,
+            revision,
+            compacted,
+            quota,
+            convergent,
+            clients,
+            auth,
+            alarms,
+            members,
+            mut leases,
+        } = Head::read(&mut from, format)?;
         let mut view = View { arena, revision, compacted, ..View::empty() };
         let (mut found, sum) = read_records(&mut from, &mut view, sealed)?;
         if Mutant::RevisionOfPairs.is_on() {
@@ -134,6 +101,73 @@ impl State {
         let is_same = |found: Bytes| found[..] == crc.to_le_bytes();
         bytes == snapshot.bytes
             && snapshot.read(bytes - CHECKSUM_BYTES as u64, CHECKSUM_BYTES).is_ok_and(is_same)
+    }
+}
+
+/// The part of a snapshot before its records.
+#[derive(Default)]
+pub(crate) struct Head {
+    applied: Index,
+    pub(crate) revision: i64,
+    pub(crate) compacted: i64,
+    pub(crate) quota: u64,
+    convergent: Option<Convergent>,
+    pub(crate) clients: Clients,
+    pub(crate) auth: AuthState,
+    pub(crate) alarms: BTreeSet<Alarm>,
+    members: BTreeMap<u64, MemberAttributes>,
+    pub(crate) leases: Leases,
+}
+
+impl Head {
+    pub(super) fn read(from: &mut Source<'_>, format: u8) -> io::Result<Head> {
+        if ![FORMAT, FORMAT_CONVERGENT, FORMAT_WISHES, FORMAT_AUTH].contains(&format) {
+            return Err(bad("written in a format that this version does not know"));
+        }
+        let applied = Index(from.number("applied position")?);
+        let revision = from.signed("revision")?;
+        let compacted = from.signed("compacted revision")?.wrapping_sub(1);
+        if !(1..=REVISION_MAX).contains(&revision) || compacted < -1 || compacted > revision {
+            return Err(bad("impossible revisions"));
+        }
+        let quota = from.number("quota")?;
+        let convergent = if format == FORMAT_CONVERGENT { Some(Convergent::read(from)?) } else { None };
+        let mut clients = Clients::default();
+        if [FORMAT_WISHES, FORMAT_AUTH].contains(&format) {
+            clients = Clients::decode_all(from.part("clients")?).map_err(|_| bad("clients"))?;
+            if clients.is_empty() && format == FORMAT_WISHES {
+                return Err(bad("the client table is missing"));
+            }
+        }
+        let mut auth = AuthState::default();
+        if format == FORMAT_AUTH {
+            auth = AuthState::decode_all(from.part("users")?).map_err(|_| bad("users"))?;
+        }
+        let mut alarms = BTreeSet::new();
+        for _ in 0..from.count("alarms")? {
+            let mut bytes = BytesMut::new();
+            put_varint(&mut bytes, from.number("alarm")?);
+            bytes.extend_from_slice(from.take(1)?);
+            alarms.insert(decode_alarm(&mut Reader::new(bytes.freeze())).map_err(|_| bad("alarm"))?);
+        }
+        let mut members = BTreeMap::new();
+        for _ in 0..from.count("members")? {
+            let node = from.number("member")?;
+            let length = from.count("member attributes")?;
+            let attributes = WireAttributes::decode_all(Bytes::copy_from_slice(from.take(length)?));
+            let attributes = attributes.map_err(|_| bad("member attributes"))?;
+            members.insert(node, attributes.0);
+        }
+        let mut leases = Leases::default();
+        for _ in 0..from.count("leases")? {
+            let id = from.signed("lease")?;
+            if id == 0 || leases.get(id).is_some() {
+                return Err(bad("a lease with a missing or duplicate ID"));
+            }
+            let (ttl, remaining) = (from.signed("lease length")?, from.signed("lease remaining")?);
+            leases.insert(id, Lease { ttl, remaining, ..Lease::default() });
+        }
+        Ok(Head { applied, revision, compacted, quota, convergent, clients, auth, alarms, members, leases })
     }
 }
 

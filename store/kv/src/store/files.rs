@@ -92,6 +92,12 @@ impl Store {
         }
     }
 
+    /// Whether unused files of values may be deleted: not while a repair may find a last copy in one.
+    #[must_use]
+    pub fn may_sweep(&self) -> bool {
+        self.values().log_need() != synod_core::repair::LogNeed::LastCopy
+    }
+
     /// Its long values.
     #[must_use]
     pub fn values(&self) -> &Values {
@@ -101,6 +107,8 @@ impl Store {
     /// Takes the result of a [repair](crate::repair).
     pub fn repaired(&mut self, rewritten: &Rewritten) {
         self.mvcc.view.arena.values.swap(rewritten);
+        // That view still has the damaged run.
+        self.frozen = std::sync::Weak::new();
     }
 
     /// Reads every long value from the disk, and checks it.

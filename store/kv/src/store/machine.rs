@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Weak;
 
+use synod_core::repair::LogNeed;
 use synod_core::{Audience, Command, Index, Machine, Merging, ReadJob, SnapshotRef, Stamp, Tuning};
 
 use super::{Store, Upkeep};
@@ -89,6 +90,14 @@ impl Tuning for Store {
 
     fn wants_snapshot(&mut self) -> bool {
         std::mem::take(&mut self.upkeep.wants_snapshot)
+    }
+
+    fn log_need(&self) -> LogNeed {
+        if Mutant::RepairDropsLog.is_on() { LogNeed::None } else { self.values().log_need() }
+    }
+
+    fn refers_to_damage(&self, at: Index) -> bool {
+        self.values().refers_to_damage(at) && !Mutant::RepairDropsLog.is_on()
     }
 }
 

@@ -7,5 +7,6 @@ mod deferring;
 mod many_keys;
 mod model;
 mod on_disk;
+mod repair;
 mod stories;
 mod watching;

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
+use synod_core::repair::LogNeed;
 use synod_core::{
     Audience, Command, Index, Machine, Merging, NodeId, Order, ReadJob, SnapshotRef, Stamp, Tuning,
 };
@@ -102,6 +103,14 @@ impl Tuning for SharedMachine {
 
     fn wants_snapshot(&mut self) -> bool {
         self.store.write().wants_snapshot()
+    }
+
+    fn log_need(&self) -> LogNeed {
+        self.store.read().log_need()
+    }
+
+    fn refers_to_damage(&self, at: Index) -> bool {
+        self.store.read().refers_to_damage(at)
     }
 }
 

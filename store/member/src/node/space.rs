@@ -58,12 +58,13 @@ pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decodin
             node.nudge();
         }
         let (files, decoding, applied) = (files.clone(), decoding.clone(), Index(node.status().applied));
+        let may_sweep = node.store().read().may_sweep();
         let sweeping = run_long(move || {
             decoding.forget_before(applied);
             if reclaimed.map(drop).is_some() {
                 memory::give_back();
             }
-            files.sweep()
+            if may_sweep { files.sweep() } else { Ok(0) }
         });
         if let Ok(Err(error)) = sweeping.await {
             tracing::warn!(%error, "cannot delete old files of values; they remain until the next start");

@@ -38,6 +38,7 @@ pub(crate) fn may_replace(settings: &Settings, error: &MemberError) -> bool {
             | LogError::MissingSnapshot { .. }
             | LogError::MissingLog { .. },
         ) => true,
+        MemberError::Log(error @ LogError::Io { .. }) => error.damage().is_some(),
         // Its files were deleted while it ran.
         MemberError::Disk(_) => !layout::has_member(&settings.data_dir),
         _ => false,

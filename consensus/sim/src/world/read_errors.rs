@@ -1,0 +1,187 @@
+//! Unreadable sectors, and the repair of a state machine's own files while its member runs.
+//!
+//! All that is hit has a copy: on the peers, or in the member's own log. So no member may stop or give up a value, and in
+//! the end every value must be readable.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_core::{Index, NodeId, Protocol, Rng};
+use synod_node::Envelope;
+
+use super::decay::files;
+use super::{Event, LIVENESS_ELECTIONS_MAX, World};
+use crate::family::{Family, Finality};
+use crate::faults::FaultKind;
+use crate::machine::Auditable;
+use crate::own_files::OwnFiles;
+use crate::subject::Subject;
+use crate::trace::FaultDuration;
+
+const NEVER_LOST: &str = "a value with an intact copy is never lost";
+/// Steps of a repair in an election timeout: few, so that snapshots and crashes come between them.
+const STEPS_PER_ELECTION: u32 = 10;
+
+/// Where the copies of damaged values are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Copies {
+    OnPeers,
+    InOwnLog,
+}
+
+impl<F: Family, S: Subject> World<F, S> {
+    pub(super) fn read_error(&mut self, draw: u64, down: Duration) {
+        let (mut rng, voters) = (Rng::new(draw), self.voters());
+        let has_peers =
+            F::Protocol::REPAIR.is_some() && voters.len() > 2 && self.can_repair_from_peers(&voters);
+        // Where a failover may lose decisions, the peers may never have had a value.
+        let is_final = F::finality(&self.plan.options) == Finality::Certain;
+        let one = voters[rng.below(voters.len() as u64) as usize];
+        match rng.below(5) {
+            0 if has_peers => self.unreadable_at_start(one, down, &mut rng),
+            1 if has_peers => self.unreadable_while_running(one, &mut rng),
+            2 if has_peers && is_final => self.damage_values(one, Copies::OnPeers, &mut rng),
+            _ => voters.into_iter().for_each(|id| self.damage_values(id, Copies::InOwnLog, &mut rng)),
+        }
+    }
+
+    fn unreadable_at_start(&mut self, id: NodeId, down: Duration, rng: &mut Rng) {
+        self.stop_for_damage(id, down);
+        let (disk, share) = (self.disk(id).clone(), [0.2, 0.5, 1.0][rng.below(3) as usize]);
+        for (name, length) in
+            ["log-", "snapshot-", "values-", "outline"].iter().flat_map(|it| files(&disk, it))
+        {
+            if rng.chance(share) {
+                disk.make_unreadable(&name, (rng.below(length as u64) >> rng.below(4)) as usize);
+            }
+        }
+        self.excuse_lost_end(id);
+        self.note_read_error(id, "sectors of its files are unreadable");
+    }
+
+    fn unreadable_while_running(&mut self, id: NodeId, rng: &mut Rng) {
+        let Some(snapshot) = self.snapshot_if_idle(id) else { return };
+        let batches = self.stored_batches(id).into_iter().filter(|batch| !batch.entries.is_empty());
+        let mut places: Vec<_> = batches.map(|batch| (batch.file, batch.range.start)).collect();
+        if rng.chance(0.5) {
+            places = files(self.disk(id), &format!("snapshot-{:016x}", snapshot.0));
+            places.iter_mut().for_each(|(_, length)| *length /= 2);
+        }
+        let Some((name, offset)) = places.get(rng.below(places.len().max(1) as u64) as usize) else { return };
+        self.disk(id).make_unreadable(name, *offset);
+        // A crash may come before the new files.
+        self.excuse_lost_end(id);
+        self.note_read_error(id, &format!("a sector of {name} becomes unreadable"));
+        match self.scrub(id) {
+            Some(_) => self.with(id, |member, _| member.rewrite_files()),
+            None => self.broken(("the scrub is right", format!("{id:?} does not find the damage in {name}"))),
+        }
+    }
+
+    fn damage_values(&mut self, id: NodeId, copies: Copies, rng: &mut Rng) {
+        let Some(snapshot) = self.snapshot_if_idle(id) else { return };
+        let (disk, share) = (self.disk(id).clone(), [0.1, 0.5, 1.0][rng.below(3) as usize]);
+        let Some(own) = self.own_files(id) else { return };
+        let mut parts = own.parts((copies == Copies::InOwnLog).then_some(snapshot));
+        parts.retain(|_| rng.chance(share));
+        if parts.is_empty() {
+            return;
+        }
+        for (name, range) in &parts {
+            let offset = rng.between(range.start, range.end - 1) as usize;
+            if rng.chance(0.5) { disk.make_unreadable(name, offset) } else { disk.flip(name, offset * 8) }
+        }
+        if !own.scrub() {
+            return self.broken(("the scrub is right", format!("{id:?} does not find its damaged values")));
+        }
+        self.note_read_error(
+            id,
+            &format!("{} blocks of its values are damaged; copies: {copies:?}", parts.len()),
+        );
+        self.schedule_repair_step(id);
+    }
+
+    fn note_read_error(&mut self, id: NodeId, text: &str) {
+        self.node(id).is_decayed = true;
+        self.fault(Some(id), FaultKind::ReadError, FaultDuration::AMoment, || text.to_owned());
+    }
+
+    /// The snapshot that a sound member's log stands on, if that log holds all that was applied since.
+    fn snapshot_if_idle(&mut self, id: NodeId) -> Option<Index> {
+        let is_busy = self.paused(id).is_some() || self.repairs_own_files(id);
+        let node = self.node(id);
+        let is_sound = !(is_busy || node.is_decayed || node.harmed || node.failing);
+        let running = node.running.as_ref().filter(|it| is_sound && it.is_open && it.storage.is_idle())?;
+        Some(running.storage.kept().snapshot)
+    }
+
+    fn own_files(&mut self, id: NodeId) -> Option<&mut dyn OwnFiles> {
+        self.node(id).running.as_mut()?.member.machine_mut().inner.own_files()
+    }
+
+    pub(super) fn repairs_own_files(&mut self, id: NodeId) -> bool {
+        self.own_files(id).is_some_and(|own| own.is_repairing())
+    }
+
+    pub(super) fn on_repair_message(&mut self, from: NodeId, to: NodeId, message: Bytes) {
+        if !self.repairs_own_files(to) {
+            self.schedule_repair_step(to);
+        }
+        if let Some(own) = self.own_files(to) {
+            own.receive(from, message);
+        }
+    }
+
+    fn schedule_repair_step(&mut self, id: NodeId) {
+        let life = self.node(id).life;
+        self.events
+            .push(self.now + self.plan.election / STEPS_PER_ELECTION, Event::RepairStep { node: id, life });
+    }
+
+    pub(super) fn repair_step(&mut self, id: NodeId, life: u64) {
+        if self.node(id).life != life {
+            return;
+        }
+        if self.paused(id).is_some() {
+            return self.schedule_repair_step(id);
+        }
+        let (node, interval) = (&self.nodes[id.0 as usize - 1], self.plan.election / STEPS_PER_ELECTION);
+        let Some(members) = node.running.as_ref().map(|running| running.replica().status().members) else {
+            return;
+        };
+        let peers: Vec<NodeId> =
+            members.all().filter(|peer| *peer != id && F::Protocol::REPAIR.is_some()).collect();
+        let now = node.clock.shows(self.now);
+        let Some(effects) = self.own_files(id).map(|own| own.step(now, interval, &peers)) else { return };
+        if self.disk(id).died_at().is_some() {
+            return self.disk_failed_with(id, "the power is off");
+        }
+        if let Some(what) = effects.wrongly_lost {
+            return self.broken((NEVER_LOST, format!("{id:?} gives up {what}, which its log had")));
+        }
+        if self.repairs_own_files(id) {
+            self.schedule_repair_step(id);
+        }
+        effects.messages.into_iter().for_each(|(to, message)| self.send(id, to, Envelope::Service(message)));
+        if effects.rewrites_files {
+            self.with(id, |member, _| member.rewrite_files());
+        }
+    }
+
+    /// Once the core is healed, the values of its voters must all become readable.
+    pub(super) fn judge_own_files(&mut self, core: &[NodeId]) {
+        let end = self.now + self.plan.answer * LIVENESS_ELECTIONS_MAX;
+        for id in core {
+            while self.plan.faults.has(FaultKind::ReadError)
+                && self.violation.is_none()
+                && self.voters().contains(id)
+                && self.own_files(*id).is_some_and(|own| own.scrub())
+            {
+                if self.now >= end {
+                    return self.broken((NEVER_LOST, format!("{id:?} still has damaged values in the end")));
+                }
+                self.run_until(self.now + self.plan.election);
+            }
+        }
+    }
+}

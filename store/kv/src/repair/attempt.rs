@@ -1,0 +1,178 @@
+//! One pass over the damaged runs of a frozen state, a group at a time. Most of its steps wait for the disk.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_core::NodeId;
+use synod_values::{DamagedRun, Reader, Rewritten};
+
+use super::message::{Name, name};
+use crate::arena::{At, Rev};
+use crate::copier::Copier;
+use crate::mutants::Mutant;
+use crate::search::Search;
+use crate::view::View;
+
+/// Bytes of damaged values that are in memory at a time, and share one search of the log.
+const GROUP_BYTES_MAX: u64 = 64 << 20;
+/// Values in one request of a repair to a peer.
+const REQUESTED_VALUES_MAX: usize = 4096;
+/// The missing values that a report names.
+const NAMED_VALUES_MAX: usize = 20;
+
+/// The result of an attempt.
+#[derive(Debug, Default)]
+pub struct RepairReport {
+    /// The number of values that were written to new files.
+    pub moved: usize,
+    /// The number of values of which no copy was found.
+    pub missing: usize,
+    /// The keys and revisions of the first of them.
+    pub named: Vec<(Bytes, i64)>,
+    /// The peers that did not answer.
+    pub silent: Vec<NodeId>,
+    /// Why the attempt ended early.
+    pub failure: Option<io::Error>,
+}
+
+/// Invariant: each version of `group` is either in `missing` or in `found`, with a value that matches its checksum.
+#[derive(Debug)]
+pub(super) struct Attempt {
+    view: Arc<View>,
+    /// Counts the attempts at the same damage, from 1.
+    number: u64,
+    /// The runs after the group; `None` before the first one.
+    waiting: Option<VecDeque<(DamagedRun, Vec<At>)>>,
+    group: Vec<(DamagedRun, Vec<At>)>,
+    missing: BTreeMap<Name, At>,
+    found: BTreeMap<Rev, Bytes>,
+    pub(super) rewritten: Vec<Rewritten>,
+    /// Whether a value was found in the cache, where a restart would not find it again.
+    pub(super) has_used_cache: bool,
+    pub(super) report: RepairReport,
+}
+
+impl Attempt {
+    pub(super) fn new(view: View, number: u64) -> Attempt {
+        Attempt {
+            view: Arc::new(view),
+            number,
+            waiting: None,
+            group: Vec::new(),
+            missing: BTreeMap::new(),
+            found: BTreeMap::new(),
+            rewritten: Vec::new(),
+            has_used_cache: false,
+            report: RepairReport::default(),
+        }
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.report.failure.is_some() || self.waiting.as_ref().is_some_and(VecDeque::is_empty)
+    }
+
+    /// Begins the next group, with the values that the damaged files or the cache still give.
+    pub(super) fn read_group(&mut self) {
+        assert!(self.group.is_empty() && self.rewritten.is_empty(), "the previous group is done");
+        let arena = &self.view.arena;
+        let stubs = self.view.stubs().map(|(at, record)| (record.rev(), at));
+        let waiting = self.waiting.get_or_insert_with(|| arena.values.damaged_runs(stubs).into());
+        let (mut bytes, mut from_disk) = (0, Copier::waiting(Reader::salvaging()));
+        while bytes < GROUP_BYTES_MAX
+            && let Some((run, mut versions)) = waiting.pop_front()
+        {
+            versions.sort_by_cached_key(|at| arena.record(*at).rev());
+            for at in &versions {
+                let record = arena.record(*at);
+                let place = arena.values.find(record.rev());
+                let cached =
+                    || Copier::default().value(&record, &place).inspect(|_| self.has_used_cache = true);
+                match from_disk.value(&record, &place).or_else(cached) {
+                    Some(value) => _ = self.found.insert(record.rev(), value),
+                    None => _ = self.missing.insert(name(record.rev()), *at),
+                }
+            }
+            bytes += run.bytes();
+            self.group.push((run, versions));
+        }
+    }
+
+    /// The next missing values after this one, for a peer.
+    pub(super) fn wanted_after(&self, after: Name) -> Vec<Name> {
+        let later = self.missing.range((Bound::Excluded(after), Bound::Unbounded));
+        later.map(|(name, _)| *name).take(REQUESTED_VALUES_MAX).collect()
+    }
+
+    /// Takes a copy if it is missing and right, and returns whether it was.
+    pub(super) fn accept(&mut self, name: Name, value: &[u8]) -> bool {
+        let record = self.missing.get(&name).map(|at| self.view.arena.record(*at));
+        let Some(record) = record.filter(|record| record.has_value(value)) else { return false };
+        let earlier = self.found.insert(record.rev(), Bytes::copy_from_slice(value));
+        assert!(earlier.is_none(), "a value is either missing or found");
+        self.missing.remove(&name);
+        true
+    }
+
+    /// Looks for the rest of the group in this member's other files, and writes all that was found.
+    pub(super) fn finish_group(&mut self) {
+        self.report.failure = self.search().and_then(|()| self.write()).err();
+    }
+
+    fn search(&mut self) -> io::Result<()> {
+        if self.missing.is_empty() || Mutant::RepairSkipsOwnFiles.is_on() {
+            return Ok(());
+        }
+        let view = self.view.clone();
+        let View { arena, index, .. } = &*view;
+        arena.values.scan_spare_files(|rev, value| _ = self.accept(name(rev), value))?;
+        // A second search of the log helps only if a read error has passed, so it gets rarer.
+        if self.group.iter().all(|(run, _)| run.is_remnant()) && !self.number.is_power_of_two() {
+            return Ok(());
+        }
+        let stubs = || self.missing.values().map(|at| arena.record(*at));
+        let (mut search, mut copier) = (Search::new(stubs()), Copier::waiting(Reader::salvaging()));
+        // A put with `ignore_value` has its value from another version, and not from the log.
+        for (key, length) in stubs().map(|stub| (stub.key(), stub.value_len())).collect::<BTreeSet<_>>() {
+            let versions = index.get(arena, key).into_iter().flat_map(|slot| slot.versions());
+            for other in versions.map(|at| arena.record(at)).filter(|other| other.value_len() == length) {
+                if other.inline().is_some() {
+                    search.offer(key, other.stored().value);
+                } else if let Some(value) = copier.value(&other, &arena.values.find(other.rev())) {
+                    search.offer(key, &value);
+                }
+            }
+        }
+        search.scan_disk(arena.values.disk().expect("a run is in a file"))?;
+        for (rev, value) in search.finish() {
+            assert!(self.accept(name(rev), &value), "the search finds only what is missing");
+        }
+        Ok(())
+    }
+
+    fn write(&mut self) -> io::Result<()> {
+        let (arena, report) = (&self.view.arena, &mut self.report);
+        for (run, versions) in std::mem::take(&mut self.group) {
+            let mut values = Vec::new();
+            for record in versions.iter().map(|at| arena.record(*at)) {
+                let value = self.found.remove(&record.rev());
+                let is_missing = self.missing.remove(&name(record.rev())).is_some();
+                assert_eq!(value.is_none(), is_missing, "no value is dropped without a report");
+                report.missing += usize::from(is_missing);
+                if is_missing && report.named.len() < NAMED_VALUES_MAX {
+                    report.named.push((Bytes::copy_from_slice(record.key()), record.main()));
+                }
+                values.push((record.rev(), value));
+            }
+            let found = values.iter().filter(|(_, value)| value.is_some()).count();
+            if !run.is_remnant() || found > 0 || values.is_empty() {
+                self.rewritten.push(arena.values.rewrite_run(run, &values)?);
+                report.moved += found;
+            }
+        }
+        assert!(self.found.is_empty() && self.missing.is_empty(), "every value belongs to a run");
+        Ok(())
+    }
+}

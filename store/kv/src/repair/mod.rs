@@ -1,0 +1,236 @@
+//! Repairs damaged files of long values while the store is in use.
+//!
+//! [`ValueRepair`] makes the decisions; the server and the simulator give it time and messages, and run its jobs. It looks
+//! for each value in the damaged file, the cache, the peers, the other files of values, the key's other versions, the log
+//! and the snapshots. Until what it found is durable, [the store keeps](synod_core::Tuning::log_need) all those files.
+
+mod attempt;
+mod message;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_core::{NodeId, Time, Wire, WireError};
+
+use self::attempt::Attempt;
+pub use self::attempt::RepairReport;
+use self::message::Name;
+pub use self::message::ValueMessage;
+use crate::store::Store;
+use crate::view::View;
+
+/// How many intervals (of 200 ms in the server) a peer may take to supply values for a repair.
+const SUPPLY_INTERVALS_MAX: u32 = 10;
+/// The pause between attempts at values without a copy doubles up to so many intervals.
+const PAUSE_INTERVALS_MAX: u32 = 50;
+/// Peers' requests for values that are served at a time; further ones are dropped, and asked again.
+const SUPPLIES_MAX: usize = 8;
+
+/// Comes before every revision.
+const START: Name = (0, 0);
+
+/// What the host of a [`ValueRepair`] must do.
+#[derive(Debug)]
+pub enum Effect {
+    /// Send this to a peer; it may be lost.
+    Send(NodeId, Bytes),
+    /// Run this where it may wait for the disk, and pass the result to [`ValueRepair::finished`].
+    Run(Job),
+    /// Take a snapshot, because the last one names damaged files.
+    RewriteFiles,
+    /// Count new damage.
+    DamageFound,
+    /// Report the result of an attempt.
+    Report(RepairReport),
+}
+
+/// Work that waits for the disk.
+#[derive(Debug)]
+pub struct Job(Work);
+
+#[derive(Debug)]
+enum Work {
+    Read(Box<Attempt>),
+    Write(Box<Attempt>),
+    Supply(NodeId, Arc<View>, Vec<Name>),
+}
+
+/// The result of a [`Job`].
+#[derive(Debug)]
+pub struct JobResult(WorkResult);
+
+#[derive(Debug)]
+enum WorkResult {
+    Read(Box<Attempt>),
+    Write(Box<Attempt>),
+    Supply(NodeId, Bytes),
+}
+
+impl Job {
+    /// Does the work.
+    #[must_use]
+    pub fn run(self) -> JobResult {
+        JobResult(match self.0 {
+            Work::Read(mut attempt) => {
+                attempt.read_group();
+                WorkResult::Read(attempt)
+            }
+            Work::Write(mut attempt) => {
+                attempt.finish_group();
+                WorkResult::Write(attempt)
+            }
+            Work::Supply(to, view, wanted) => WorkResult::Supply(to, view.supply(&wanted).to_bytes()),
+        })
+    }
+}
+
+/// A request for the missing values after `after`, up to `last`.
+#[derive(Debug)]
+struct Question {
+    attempt: Box<Attempt>,
+    /// The position in the list of peers.
+    peer: usize,
+    after: Name,
+    last: Name,
+    expires: Time,
+}
+
+/// One member's repair of its own values, and its answers to the repairs of others.
+///
+/// Invariant: at most one attempt is in progress, and it is either in a job or in `question`.
+#[derive(Debug)]
+pub struct ValueRepair {
+    interval: Duration,
+    /// The earliest start of the next attempt; `None` during one.
+    next_at: Option<Time>,
+    /// The attempts since the store was last without damage.
+    attempts: u64,
+    /// The peers that this attempt still asks.
+    peers: Vec<NodeId>,
+    question: Option<Question>,
+    supplies: usize,
+    effects: VecDeque<Effect>,
+}
+
+impl ValueRepair {
+    /// A repair whose host calls [`ValueRepair::tick`] at this interval.
+    #[must_use]
+    pub fn new(interval: Duration) -> ValueRepair {
+        let (peers, effects) = (Vec::new(), VecDeque::new());
+        ValueRepair {
+            interval,
+            next_at: Some(Time::ZERO),
+            attempts: 0,
+            peers,
+            question: None,
+            supplies: 0,
+            effects,
+        }
+    }
+
+    /// The next thing to do. Call it after every input until it returns `None`.
+    pub fn next_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    /// Whether it knows of damage.
+    #[must_use]
+    pub fn is_active(&self) -> bool {
+        self.attempts > 0
+    }
+
+    /// Looks for files that are marked as damaged, and gives up on a silent peer. `peers` are the members whose revisions
+    /// mean the same as this one's.
+    pub fn tick(&mut self, now: Time, store: &Store, peers: &[NodeId]) {
+        if let Some(Question { mut attempt, peer, .. }) = self.question.take_if(|it| it.expires <= now) {
+            attempt.report.silent.push(self.peers.remove(peer));
+            return self.ask(now, attempt, peer, START);
+        }
+        let Some(next_at) = self.next_at else { return };
+        if !store.values().has_damage() {
+            // A compaction or a peer's snapshot may have removed it, too.
+            if std::mem::take(&mut self.attempts) > 0 {
+                self.effects.push_back(Effect::RewriteFiles);
+            }
+        } else if self.attempts == 0 || next_at <= now {
+            self.effects.extend((self.attempts == 0).then_some(Effect::DamageFound));
+            (self.attempts, self.next_at, self.peers) = (self.attempts + 1, None, peers.to_vec());
+            // Not a shared frozen view, which may have the runs from before the last attempt.
+            self.run(Work::Read(Box::new(Attempt::new(store.view().clone(), self.attempts))));
+        }
+    }
+
+    /// Takes a peer's message.
+    ///
+    /// # Errors
+    /// If it cannot be decoded; nothing has changed then.
+    pub fn receive(
+        &mut self,
+        now: Time,
+        store: &mut Store,
+        from: NodeId,
+        bytes: Bytes,
+    ) -> Result<(), WireError> {
+        match ValueMessage::decode_all(bytes)? {
+            ValueMessage::Fetch(_) if self.supplies >= SUPPLIES_MAX => {}
+            ValueMessage::Fetch(wanted) => {
+                self.supplies += 1;
+                self.run(Work::Supply(from, store.freeze_view(), wanted));
+            }
+            ValueMessage::Copies(copies) => self.on_copies(now, from, &copies),
+        }
+        Ok(())
+    }
+
+    fn on_copies(&mut self, now: Time, from: NodeId, copies: &[(Name, Bytes)]) {
+        let question = self.question.take_if(|question| self.peers[question.peer] == from);
+        let Some(Question { mut attempt, peer, after, last, .. }) = question else { return };
+        let taken = copies.iter().filter(|(name, value)| attempt.accept(*name, value)).count();
+        // A response has a limited size, so a peer is asked until it adds nothing.
+        self.ask(now, attempt, peer, if taken > 0 { after } else { last });
+    }
+
+    /// Takes the result of a job.
+    pub fn finished(&mut self, now: Time, store: &mut Store, result: JobResult) {
+        match result.0 {
+            WorkResult::Read(attempt) => self.ask(now, attempt, 0, START),
+            WorkResult::Write(attempt) => self.on_written(now, store, attempt),
+            WorkResult::Supply(to, copies) => {
+                self.supplies = self.supplies.checked_sub(1).expect("each job finishes once");
+                self.effects.push_back(Effect::Send(to, copies));
+            }
+        }
+    }
+
+    /// Asks the next question from this peer on, or finishes the group.
+    fn ask(&mut self, now: Time, attempt: Box<Attempt>, peer: usize, after: Name) {
+        assert!(self.next_at.is_none() && self.question.is_none(), "one attempt is in progress");
+        let Some(to) = self.peers.get(peer) else { return self.run(Work::Write(attempt)) };
+        let wanted = attempt.wanted_after(after);
+        let Some(&last) = wanted.last() else { return self.ask(now, attempt, peer + 1, START) };
+        self.effects.push_back(Effect::Send(*to, ValueMessage::Fetch(wanted).to_bytes()));
+        let expires = now + self.interval * SUPPLY_INTERVALS_MAX;
+        self.question = Some(Question { attempt, peer, after, last, expires });
+    }
+
+    fn on_written(&mut self, now: Time, store: &mut Store, mut attempt: Box<Attempt>) {
+        assert!(self.next_at.is_none() && self.question.is_none(), "one attempt is in progress");
+        attempt.rewritten.drain(..).for_each(|rewritten| store.repaired(&rewritten));
+        if !attempt.is_over() {
+            return self.run(Work::Read(attempt));
+        }
+        // Other copies can be found again after a restart, so their snapshot waits until nothing is missing.
+        if attempt.has_used_cache && attempt.report.missing > 0 {
+            self.effects.push_back(Effect::RewriteFiles);
+        }
+        let intervals = 2u32.saturating_pow(u32::try_from(self.attempts).unwrap_or(u32::MAX));
+        self.next_at = Some(now + self.interval * intervals.min(PAUSE_INTERVALS_MAX));
+        self.effects.push_back(Effect::Report(attempt.report));
+    }
+
+    fn run(&mut self, work: Work) {
+        self.effects.push_back(Effect::Run(Job(work)));
+    }
+}
