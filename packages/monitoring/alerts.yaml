@@ -52,6 +52,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize }} writes failed in 15 minutes"
           runbook: docs/runbooks.md#synodproposalsfail
+      - alert: SynodDiskFull
+        expr: synod_disk_full{job=~".*(synod|etcd).*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is out of disk space, and refuses writes"
+          description: "Enlarge the volume, or delete keys and compact."
+          runbook: docs/runbooks.md#synoddiskfull
       - alert: SynodDiskSlow
         expr: |
           histogram_quantile(0.99,

@@ -27,6 +27,7 @@ pub mod quorum;
 pub mod repair;
 mod rng;
 mod sequence_set;
+pub mod space;
 mod stamp;
 mod status;
 mod types;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::space::{Room, SpaceAlarm, SpaceStatus};
 use crate::{NodeId, Time, Vector};
 
 /// A replicated state that a node can manage.
@@ -33,6 +34,21 @@ pub trait Managed {
     /// Called after each flush, for at most `budget` units of work that is not replicated. Returns whether more is left.
     fn background_work(&mut self, _now: Time, _budget: usize) -> bool {
         false
+    }
+
+    /// The volume of the state's own files, as last measured. Called with each flush.
+    fn space(&self) -> SpaceStatus {
+        SpaceStatus::default()
+    }
+
+    /// Whether a client's command may be proposed with so little room. Those that free space must be.
+    fn fits(_payload: &Bytes, _room: Room) -> bool {
+        true
+    }
+
+    /// The command that brings a member's alarm into this state; `None` if it is there, or if there are no alarms.
+    fn space_alarm_command(&self, _member: NodeId, _wanted: SpaceAlarm) -> Option<Bytes> {
+        None
     }
 
     /// The vector clock of everything applied, for protocols without a total order.

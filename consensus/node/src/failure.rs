@@ -57,6 +57,8 @@ pub enum Failure {
     OlderMember(NodeId),
     /// The command exceeds the log's record size.
     TooLarge,
+    /// This member's disk is nearly full; the command was not proposed.
+    NoSpace,
     /// The protocol does not support this; the text says what it lacks.
     Unsupported(&'static str),
     /// This replica did not reach the session's position in time.

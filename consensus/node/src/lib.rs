@@ -21,6 +21,7 @@
 //! | `changes`, `checks` | membership changes |
 //! | `arrival`, `succession`, `scaling`, `vacancy` | replacing members that lost their data, promoting learners, scaling |
 //! | `leases`, `handover`, `sessions`, `publishing` | one task each |
+//! | `space` | a data volume that runs out of space |
 //! | `workers` | what the log and the snapshots write, and what follows a failure |
 //! | `message` | what members send each other |
 //!
@@ -50,6 +51,7 @@ mod roster;
 mod scaling;
 mod sessions;
 mod settings;
+mod space;
 mod status;
 mod succession;
 mod vacancy;

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use synod_core::Level;
 use synod_core::Refusal;
+use synod_core::space::Room;
 use synod_core::{Change, Command, CommandId, Config, Described, Managed as _, NodeId, Recovered, Time};
 use synod_replica::{Halt, Opening, Replica, World};
 
@@ -17,6 +18,7 @@ use crate::placement::Placement;
 use crate::publishing::Publishing;
 use crate::roster::Roster;
 use crate::sessions::SessionRead;
+use crate::space::SpaceWatch;
 use crate::status::StatusTracker;
 use crate::succession::Succession;
 use crate::waiters::{Done, Reader, Waiters, Writer};
@@ -31,6 +33,7 @@ pub struct Node<P: Described, M: Application, H: Host<P, M>> {
     pub(crate) seen: StatusTracker,
     pub(crate) liveness: Liveness,
     pub(crate) placement: Placement,
+    pub(crate) space: SpaceWatch,
     pub(crate) leasing: LeaseState,
     pub(crate) changes: Changes,
     pub(crate) succession: Succession,
@@ -82,6 +85,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             seen: StatusTracker::default(),
             liveness: Liveness::default(),
             placement: Placement::default(),
+            space: SpaceWatch::default(),
             leasing: LeaseState::default(),
             changes: Changes::default(),
             succession: Succession::default(),
@@ -105,6 +109,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Proposes a client's command.
     pub fn propose(&mut self, now: Time, payload: Bytes, writer: H::Writer) {
+        let room = self.space.status.room;
+        if room > Room::Ample && !M::State::fits(&payload, room) {
+            return self.outside.host.written(writer, payload.len(), Err(Failure::NoSpace));
+        }
         let needed = M::State::level_needed(&payload);
         if needed > Level::UNANNOUNCED && self.with_state(|state| state.level_in_use()) < needed {
             return self.propose_when_known(payload, writer);
@@ -196,6 +204,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.replica.flush(now, &mut self.outside)?;
         let budget = self.settings.background_budget;
         self.has_background_work = self.with_state(|state| state.background_work(now, budget));
+        self.watch_space(now);
         self.observe_if_due(now);
         for done in self.outside.waiters.take_done() {
             match done {
@@ -229,6 +238,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         let deadlines = [
             self.replica.deadline(),
+            self.space.check_at,
             self.lease_deadline(),
             self.liveness_deadline(),
             self.observation_deadline(),

@@ -1,6 +1,6 @@
 //! The node's side of connections, and what it does about members that have left.
 
-use synod_core::{Described, Members, NodeId, Time};
+use synod_core::{Described, Level, Members, NodeId, Time};
 use synod_core::{Managed as _, MemberAttributes, NodeCommand};
 use synod_replica::Opening;
 
@@ -64,6 +64,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     fn update_peers(&mut self, now: Time) {
         if let Some((peers, barred)) = self.roster.update(now, self.context()) {
             self.replica.set_repair_peers(peers.addresses.keys().copied());
+            let knows = |level: Level| level.min(self.settings.level) >= Level::HISTORIES;
+            self.replica
+                .compress_for(peers.levels.iter().filter(|(_, level)| knows(**level)).map(|(id, _)| *id));
             self.outside.host.set_peers(peers, barred);
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use synod_core::space::Room;
 use synod_core::{Coordinator, Described, Lsn, NodeId, Order, Peer, Role, Status, Time};
 use synod_replica::Opening;
 
@@ -150,7 +151,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             decided: protocol.decided.0,
             applied: self.replica.applied().0,
             is_disk_stalled: self.is_disk_stalled(now),
-            is_disk_full: self.seen.is_log_full,
+            is_disk_full: self.seen.is_log_full || self.space.status.room > Room::Ample,
         };
         let before = std::mem::replace(&mut self.seen.status, status);
         (self.seen.peers, self.seen.last) = (protocol.peers, protocol.last.0);

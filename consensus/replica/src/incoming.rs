@@ -49,6 +49,11 @@ impl<M> Incoming<M> {
         self.current.as_ref().map(|current| current.at)
     }
 
+    /// How much of this transfer was passed to the disk, if it is the incoming one.
+    pub(crate) fn given(&self, from: NodeId, transfer: TransferId) -> Option<u64> {
+        self.current.as_ref().filter(|it| (it.from, it.transfer) == (from, transfer)).map(|it| it.given)
+    }
+
     /// Processes a chunk. A new transfer replaces one from the same sender, one that has stalled, and any if it
     /// `is_leader` who sends it.
     pub(crate) fn on_chunk(

@@ -18,6 +18,7 @@
 mod bases;
 mod change;
 mod compaction;
+mod compression;
 mod fetch;
 mod halt;
 mod history;

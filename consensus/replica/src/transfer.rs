@@ -5,13 +5,14 @@
 //!
 //! Another thread opens the snapshot and reads its chunks, one at a time. No timeout runs while a transfer waits for that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{Index, Machine, NodeId, Protocol, ReadJob, SnapshotRef, Time};
 
+use crate::compression::compress;
 use crate::fetch::Fetch;
 use crate::world::{Chunk, Io, Packet, TransferId};
 
@@ -19,6 +20,8 @@ use crate::world::{Chunk, Io, Packet, TransferId};
 pub(crate) const WINDOW_CHUNKS: u64 = 4;
 /// How often a piece of a snapshot is sent to a peer again, without any progress, before the transfer is given up.
 const RETRIES_MAX: u32 = 10;
+/// How many of these are not counted because the peer answers: it may be indexing its files, or saving the state.
+const ANSWERED_RETRIES_MAX: u32 = 600;
 /// No timeout or pause is longer than this many times [`TransferLimits::patience`].
 const LONGEST_PATIENCES: u32 = 8;
 
@@ -67,7 +70,12 @@ pub(crate) struct Transfers<M> {
     next_id: TransferId,
     /// The jobs that open the snapshots of new transfers.
     jobs: Vec<ReadJob>,
+    /// The peers that know compressed chunks.
+    pub(crate) compressed_for: BTreeSet<NodeId>,
 }
+
+/// The bytes of a chunk, and their compressed form if that is sent.
+type ChunkData = (Bytes, Option<Bytes>);
 
 /// A time in which a peer gets no other snapshot.
 #[derive(Debug, Default)]
@@ -86,7 +94,8 @@ struct Outgoing<M> {
     snapshot: SnapshotRef,
     opening: Option<Fetch<io::Result<SnapshotRef>>>,
     /// The chunk that is being read, with its offset.
-    reading: Option<(u64, Fetch<io::Result<Bytes>>)>,
+    reading: Option<(u64, Fetch<io::Result<ChunkData>>)>,
+    is_compressed: bool,
     message: M,
     /// The receiver has everything before this offset.
     held: u64,
@@ -101,6 +110,7 @@ struct Outgoing<M> {
     patience: Duration,
     retry_at: Time,
     retries: u32,
+    answered_retries: u32,
 }
 
 impl<M: Clone> Transfers<M> {
@@ -112,6 +122,7 @@ impl<M: Clone> Transfers<M> {
             pauses: BTreeMap::new(),
             next_id: first_id,
             jobs: Vec::new(),
+            compressed_for: BTreeSet::new(),
         }
     }
 
@@ -140,6 +151,7 @@ impl<M: Clone> Transfers<M> {
             snapshot: own.clone(),
             opening: Some(opening),
             reading: None,
+            is_compressed: false,
             message,
             held: 0,
             sent: 0,
@@ -150,6 +162,7 @@ impl<M: Clone> Transfers<M> {
             patience,
             retry_at: now + patience,
             retries: 0,
+            answered_retries: 0,
         };
         self.outgoing.insert(to, outgoing);
     }
@@ -172,6 +185,12 @@ impl<M: Clone> Transfers<M> {
             outgoing.patience = (took * 2).clamp(shortest, shortest * LONGEST_PATIENCES);
             (outgoing.retries, outgoing.progress_at) = (0, now);
             outgoing.retry_at = now + outgoing.patience;
+        } else if upto == outgoing.held
+            && outgoing.retries > 1
+            && outgoing.answered_retries < ANSWERED_RETRIES_MAX
+        {
+            outgoing.retries -= 1;
+            outgoing.answered_retries += 1;
         }
         // A restarted receiver has less than it reported before: go back to its offset.
         outgoing.held = upto;
@@ -209,6 +228,8 @@ impl<M: Clone> Transfers<M> {
         self.jobs.drain(..).map(Effect::Fetch).for_each(&mut emit);
         let (mut failed, chunk_bytes) = (Vec::new(), self.limits.chunk_bytes);
         self.outgoing.retain(|to, outgoing| {
+            // The peer may restart as another release.
+            outgoing.is_compressed = self.compressed_for.contains(to);
             let pumped = outgoing.pump(now, *to, chunk_bytes, &mut emit);
             let goes_on = pumped.is_ok();
             if let Err(TransferFailure::Unreadable(error)) = pumped {
@@ -246,10 +267,18 @@ impl<M: Clone> Outgoing<M> {
     }
 
     /// The chunk at `sent`; `None` while it is being read.
-    fn next_chunk(&mut self, bytes: usize, emit: &mut impl FnMut(Effect<M>)) -> Option<io::Result<Bytes>> {
+    fn next_chunk(
+        &mut self,
+        bytes: usize,
+        emit: &mut impl FnMut(Effect<M>),
+    ) -> Option<io::Result<ChunkData>> {
         let (_, read) = self.reading.get_or_insert_with(|| {
-            let (snapshot, offset) = (self.snapshot.clone(), self.sent);
-            let (read, job) = Fetch::of(move || snapshot.read(offset, bytes));
+            let (snapshot, offset, is_compressed) = (self.snapshot.clone(), self.sent, self.is_compressed);
+            let (read, job) = Fetch::of(move || {
+                let data = snapshot.read(offset, bytes)?;
+                let compressed = is_compressed.then(|| compress(&data)).flatten();
+                Ok((data, compressed))
+            });
             emit(Effect::Fetch(job));
             (offset, read)
         });
@@ -293,7 +322,7 @@ impl<M: Clone> Outgoing<M> {
             || first && self.snapshot.bytes == 0 && self.summed == 0
         {
             let Some(data) = self.next_chunk(chunk_bytes, emit) else { break };
-            let data = data.map_err(TransferFailure::Unreadable)?;
+            let (data, compressed) = data.map_err(TransferFailure::Unreadable)?;
             let after = self.sent + data.len() as u64;
             if self.summed == self.sent {
                 self.sum = crc32c::crc32c_append(self.sum, &data);
@@ -303,7 +332,7 @@ impl<M: Clone> Outgoing<M> {
             let (transfer, at, total) = (self.id, self.snapshot.at, self.snapshot.bytes);
             emit(Effect::Send(
                 to,
-                Packet::Chunk(Chunk { transfer, at, total, offset: self.sent, data, end }),
+                Packet::Chunk(Chunk { transfer, at, total, offset: self.sent, data, compressed, end }),
             ));
             self.sent = after;
             if self.snapshot.bytes == 0 {
@@ -380,6 +409,40 @@ mod tests {
             }
         }
         assert_eq!(sent, [0, 50, 51]);
+    }
+
+    /// Only a peer that knows compressed chunks gets them, and both forms decode to the same bytes.
+    #[test]
+    fn chunks_are_compressed_for_peers_that_know_it() {
+        use synod_core::Wire;
+        let (mut transfers, mut lengths) = (Transfers::new(TransferLimits::default(), 0), Vec::new());
+        transfers.compressed_for.insert(PEER);
+        for to in [PEER, NodeId(3)] {
+            let own = SnapshotRef::in_memory(Index(9), vec![5; 9000].into());
+            transfers.start(at(0), to, &own.clone(), || Box::new(|| Ok(own)), 0u64);
+        }
+        transfers.pump(at(0), |effect| match effect {
+            Effect::Send(_, packet) => {
+                lengths.push(packet.to_bytes().len());
+                let decoded = Packet::<u64>::decode_all(packet.to_bytes());
+                assert!(matches!(decoded, Ok(Packet::Chunk(chunk)) if chunk.data == [5; 9000][..]));
+            }
+            Effect::Fetch(job) => job(),
+            Effect::Unreadable(error) => panic!("{error}"),
+        });
+        assert!(matches!(lengths[..], [..100, 9000..]), "{lengths:?}");
+    }
+
+    /// A peer that answers without progress is waited for, but not for ever.
+    #[test]
+    fn a_busy_receiver_is_waited_for() {
+        let mut transfers = transfers();
+        start(&mut transfers, at(0));
+        let failed_at = (0..1000).find(|second| {
+            transfers.on_held(at(*second), PEER, 0, 0);
+            pump(&mut transfers, at(*second)).1
+        });
+        assert!(matches!(failed_at, Some(600..620)), "{failed_at:?}");
     }
 
     /// On a link where a chunk takes three seconds, the transfer completes, and few chunks are sent twice.

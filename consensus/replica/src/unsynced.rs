@@ -12,6 +12,8 @@ use synod_core::Lsn;
 pub(crate) struct Unsynced {
     held: VecDeque<(Lsn, usize)>,
     bytes: usize,
+    /// Whether the state machine holds too much that waits for its own files.
+    pub(crate) is_overflowing: bool,
 }
 
 impl Unsynced {

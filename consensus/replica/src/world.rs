@@ -158,6 +158,8 @@ pub struct Chunk<M> {
     pub offset: u64,
     /// The bytes.
     pub data: Bytes,
+    /// Their compressed form, which is sent in their place: only to a peer that knows it.
+    pub compressed: Option<Bytes>,
     /// In the last chunk: the CRC-32C of the whole snapshot, and the message that the sender's protocol
     /// attached to it.
     pub end: Option<(u32, M)>,
@@ -182,13 +184,16 @@ pub struct Piece {
     pub sum: Option<u32>,
 }
 
-impl<M: Wire> Wire for Chunk<M> {
+/// The kind of a packet with a compressed chunk.
+const COMPRESSED_CHUNK: u8 = 16;
+
+impl<M: Wire> Chunk<M> {
     fn encode(&self, out: &mut BytesMut) {
         self.transfer.encode(out);
         self.at.encode(out);
         self.total.encode(out);
         self.offset.encode(out);
-        self.data.encode(out);
+        self.compressed.as_ref().unwrap_or(&self.data).encode(out);
         out.extend_from_slice(&[u8::from(self.end.is_some())]);
         if let Some((sum, message)) = &self.end {
             u64::from(*sum).encode(out);
@@ -214,7 +219,7 @@ impl<M: Wire> Wire for Chunk<M> {
         } else {
             None
         };
-        Ok(Chunk { transfer, at, total, offset, data, end })
+        Ok(Chunk { transfer, at, total, offset, data, compressed: None, end })
     }
 }
 
@@ -226,7 +231,7 @@ impl<M: Wire> Wire for Packet<M> {
                 return message.encode(out);
             }
             Packet::Chunk(chunk) => {
-                out.extend_from_slice(&[1]);
+                out.extend_from_slice(&[if chunk.compressed.is_some() { COMPRESSED_CHUNK } else { 1 }]);
                 return chunk.encode(out);
             }
             Packet::Repair(message) => {
@@ -248,6 +253,10 @@ impl<M: Wire> Wire for Packet<M> {
         Ok(match from.u8("packet kind")? {
             0 => Packet::Protocol(M::decode(from)?),
             1 => Packet::Chunk(Chunk::decode(from)?),
+            COMPRESSED_CHUNK => {
+                let chunk = Chunk::decode(from)?;
+                Packet::Chunk(Chunk { data: crate::compression::decompress(&chunk.data)?, ..chunk })
+            }
             2 => Packet::Held { transfer: from.u64("transfer")?, upto: from.u64("held bytes")? },
             3 => Packet::Arrived { transfer: from.u64("transfer")? },
             4 => Packet::Rejected { transfer: from.u64("transfer")? },
@@ -256,7 +265,7 @@ impl<M: Wire> Wire for Packet<M> {
                 return Err(WireError::Invalid {
                     what: "packet kind",
                     value: other.into(),
-                    allowed: "0 to 5",
+                    allowed: "0 to 5, or 16",
                 });
             }
         })

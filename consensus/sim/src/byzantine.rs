@@ -127,7 +127,7 @@ impl<M: Clone> Memory<M> {
         // Above all IDs of its real transfers.
         let transfer = rng.next_u64() | 1 << 63;
         let (total, end) = (data.len() as u64, Some((crc32c::crc32c(&data), message)));
-        Chunk { transfer, at, total, offset: 0, data: data.into(), end }
+        Chunk { transfer, at, total, offset: 0, data: data.into(), compressed: None, end }
     }
 }
 
@@ -156,7 +156,7 @@ fn another_state<M: Clone>(chunk: &Chunk<M>, rng: &mut Rng) -> Option<Chunk<M>> 
     let place = rng.below(data.len() as u64) as usize;
     data[place] ^= 1 << rng.below(8);
     let end = Some((crc32c::crc32c(&data), message.clone()));
-    Some(Chunk { data: data.into(), end, ..chunk.clone() })
+    Some(Chunk { data: data.into(), compressed: None, end, ..chunk.clone() })
 }
 
 /// A message that a liar may change.

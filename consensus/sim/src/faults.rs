@@ -75,6 +75,7 @@ kinds! {
     MissingHint "missing-hint" "Members learn late that a connection has closed.",
     Decay "decay" "Files are damaged on any number of replicas, but one copy of each entry is left.",
     ReadError "read-error" "Sectors of any file become unreadable, and values are damaged while members run. A copy is left.",
+    NearlyFull "nearly-full" "A disk, or the data volume beside the log's, has little room for a while.",
 }
 
 /// A set of kinds.
@@ -279,6 +280,8 @@ pub enum Fault {
     StuckDisk { target: Target, lasts: Duration },
     /// The disk is full.
     FullDisk { target: Target, lasts: Duration },
+    /// The disk has so many free bytes; if `is_log_apart`, the log has a volume of its own.
+    NearlyFull { target: Target, lasts: Duration, free: u64, is_log_apart: bool },
     /// A call to the disk fails. A replica that stops because of it restarts later.
     DiskError { target: Target, trap: DiskTrap, down: Duration },
     /// The power fails, and durable data is corrupted.

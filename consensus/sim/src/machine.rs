@@ -14,8 +14,12 @@ use synod_core::{
     Stamp, Tuning, Vector,
 };
 use synod_node::Application;
+use synod_node::workers::{FileGuard, Intake};
 
 use crate::own_files::OwnFiles;
+
+/// Writes a peer's snapshot in a replica's own form.
+pub type Converter = Box<dyn FnOnce(&SnapshotRef, &mut dyn io::Write) -> io::Result<FileGuard> + Send>;
 
 /// A state machine that the oracles can inspect.
 pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
@@ -37,6 +41,14 @@ pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
 
     /// Its own files, if it repairs them.
     fn own_files(&mut self) -> Option<&mut dyn OwnFiles> {
+        None
+    }
+
+    /// Called before a flush, for what a server's threads do about a lack of disk space.
+    fn tend_volume(&mut self) {}
+
+    /// Set if a peer's snapshot goes to the machine's own files.
+    fn converter(&self) -> Option<Converter> {
         None
     }
 
@@ -237,6 +249,27 @@ impl<M: Auditable> Application for Audited<M> {
     }
 }
 
+/// Collects a peer's snapshot, where a server passes it to a thread.
+pub(crate) struct BufferedIntake {
+    pub(crate) at: Index,
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) convert: Converter,
+}
+
+impl Intake for BufferedIntake {
+    fn append(&mut self, data: bytes::Bytes) -> io::Result<()> {
+        self.bytes.extend_from_slice(&data);
+        Ok(())
+    }
+
+    fn finish(self: Box<Self>, out: &mut dyn io::Write) -> io::Result<FileGuard> {
+        let whole = SnapshotRef::in_memory(self.at, self.bytes.into());
+        let inner = Contained::read(&whole)?.inner;
+        out.write_all(&whole.read(0, (whole.bytes - inner.bytes) as usize)?)?;
+        (self.convert)(&inner, out)
+    }
+}
+
 /// The header of a snapshot, and the state machine's part of it.
 struct Contained {
     count: u64,
@@ -321,6 +354,8 @@ impl<Z> FrozenAudited<Z> {
         for number in header.into_iter().chain(names) {
             out.write_all(&number.to_le_bytes())?;
         }
-        out.write_all(&vec![0; self.ballast as usize])
+        // Compression must not make it lighter.
+        let ballast: Vec<_> = (0..self.ballast.div_ceil(8)).map(|word| mix(1, word).to_le_bytes()).collect();
+        out.write_all(&ballast.as_flattened()[..self.ballast as usize])
     }
 }

@@ -15,7 +15,9 @@ pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
     // The more kinds a seed has, the rarer each: a cluster that never decides anything shows little.
     let crowding = (plan.faults.kinds().count() as u32).saturating_sub(4).max(4);
     for kind in FaultKind::ALL.iter().copied() {
-        if matches!(kind, FaultKind::Decay | FaultKind::ReadError) && !plan.faults.has(kind) {
+        if matches!(kind, FaultKind::Decay | FaultKind::ReadError | FaultKind::NearlyFull)
+            && !plan.faults.has(kind)
+        {
             continue;
         }
         let mut rng = rng.fork();
@@ -142,6 +144,11 @@ pub(crate) fn fault<O>(kind: FaultKind, rng: &mut Rng, plan: &Plan<O>) -> Option
         }
         FaultKind::StuckDisk => Some(Fault::StuckDisk { target, lasts }),
         FaultKind::FullDisk => Some(Fault::FullDisk { target, lasts }),
+        FaultKind::NearlyFull => {
+            let is_log_apart = rng.chance(0.3);
+            let free = rng.below(if is_log_apart { 4 << 10 } else { 32 << 10 });
+            Some(Fault::NearlyFull { target, lasts, free, is_log_apart })
+        }
         FaultKind::DiskError => {
             // Lasting failures hit no more replicas than the protocol tolerates.
             let (target, effect) = match victim(rng).filter(|_| rng.chance(0.4)) {

@@ -114,6 +114,16 @@ pub trait Subject: Sized + 'static {
         None
     }
 
+    /// The size of a state machine's own files, if it keeps its values there and its snapshots only name them.
+    fn file_usage(_machine: &Self::Machine) -> Option<FileUsage> {
+        None
+    }
+
+    /// A command for the trials of a nearly full volume; needed with [`Subject::file_usage`].
+    fn space_command(_machine: &Self::Machine, _command: SpaceCommand) -> Option<Bytes> {
+        None
+    }
+
     /// The mutants of the state machine.
     #[must_use]
     fn mutants() -> Vec<Mutant> {
@@ -122,6 +132,28 @@ pub trait Subject: Sized + 'static {
 
     /// Activates the mutant of this name on this thread, and deactivates all others.
     fn activate_mutant(_name: Option<&str>) {}
+}
+
+/// The values of a state machine, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FileUsage {
+    /// In its files.
+    pub stored: u64,
+    /// In memory, until they can be written.
+    pub waiting: u64,
+}
+
+/// What an operator does about disk space. Keys have numbers, and no client uses them.
+#[derive(Clone, Copy, Debug)]
+pub enum SpaceCommand {
+    /// Gives a key a value of this length that does not compress.
+    Put(u64, u64),
+    /// Deletes a key.
+    Delete(u64),
+    /// Drops the history.
+    Compact,
+    /// Clears a member's alarm.
+    Disarm(NodeId),
 }
 
 /// Our own code with one rule left out.

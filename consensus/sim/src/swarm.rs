@@ -117,6 +117,7 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
             _ if *kind == FaultKind::Decay => crate::machine::mix(3, seed).is_multiple_of(3),
             _ if *kind == FaultKind::ReadError => crate::machine::mix(3, seed).is_multiple_of(6),
             1 => true,
+            _ if *kind == FaultKind::NearlyFull => crate::machine::mix(11, seed).is_multiple_of(4),
             _ => rng.chance(0.4),
         };
         if drawn && wishes.faults.has(*kind) {
@@ -314,6 +315,7 @@ pub fn long_life<F: Family, S: Subject>(
     let for_short_runs = [
         FaultKind::Byzantine,
         FaultKind::Bandwidth,
+        FaultKind::NearlyFull,
         FaultKind::Growth,
         FaultKind::OlderRelease,
         FaultKind::Decay,

@@ -54,6 +54,7 @@ impl Error {
             Failure::UrlTaken => "another member has that address",
             Failure::TooManyLearners | Failure::TooManyMembers => "the cluster has as many members as it may",
             Failure::OlderMember(_) => "a member runs an older release",
+            Failure::NoSpace => "the disk is nearly full",
             Failure::TooLarge => "the command is too large",
             Failure::Unsupported(what) => what,
             Failure::BadPlace(why) | Failure::NoAgreement(why) | Failure::Io(why) => {

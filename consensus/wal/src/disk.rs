@@ -70,11 +70,27 @@ pub trait Disk: Send + Sync {
         None
     }
 
+    /// The space of the volume that a file of this name is on; `None` if it is unknown or unlimited.
+    fn space(&self, _name: &str) -> Option<Space> {
+        None
+    }
+
     /// Makes every creation, rename and removal so far durable.
     ///
     /// # Errors
     /// If it may have failed: any of those changes may then be lost.
     fn sync_dir(&self) -> io::Result<()>;
+}
+
+/// The size of a volume, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Space {
+    /// What this process can still write.
+    pub free: u64,
+    /// The capacity.
+    pub total: u64,
+    /// Whether the log is on this volume.
+    pub holds_log: bool,
 }
 
 /// An open file.

@@ -231,7 +231,8 @@ pub fn is_media_error(error: &io::Error) -> bool {
 }
 
 /// Whether the disk or a quota is full.
-pub(crate) fn is_full(error: &io::Error) -> bool {
+#[must_use]
+pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 

@@ -44,6 +44,9 @@ const BUFFER_KEPT_BYTES_MAX: usize = 8 << 20;
 /// A batch of this size is not kept in the page cache, and a restart reads it from the disk.
 const STREAMED_BYTES_MIN: usize = 1 << 20;
 
+/// A new segment preallocates at most the free space divided by this: snapshots and reclaiming need the rest.
+const FREE_SPACE_SHARES: u64 = 8;
+
 /// The options of the log.
 #[derive(Clone, Copy, Debug)]
 pub struct LogOptions {
@@ -602,6 +605,13 @@ impl Log {
         mut header: Header,
         fill: impl FnOnce(&mut Header, &dyn DiskFile, u64) -> Result<(), MakeError>,
     ) -> Result<Option<Active>, LogError> {
+        // A new log needs its full size, so that a volume that is too small is noticed at the first start.
+        if let Some(space) =
+            self.disk.space(&names::segment(header.number)).filter(|_| !self.segments.is_empty())
+        {
+            let share = (space.free / FREE_SPACE_SHARES + 1).next_multiple_of(PAGE_BYTES as u64);
+            self.segment_bytes = self.segment_bytes.min(share);
+        }
         let size = self.segment_bytes;
         let file = self.place_segment(&mut header, |header, file| {
             fill(header, file, size)?;

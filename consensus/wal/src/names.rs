@@ -96,3 +96,11 @@ pub fn snapshots_on(disk: &dyn crate::Disk) -> std::io::Result<Vec<Index>> {
     let position = |entry: &Entry| number(entry.name.trim_end_matches(TEMPORARY), "snapshot-").map(Index);
     Ok(disk.list()?.iter().filter_map(position).collect())
 }
+
+/// The size of the log's segments on a disk.
+///
+/// # Errors
+/// If the disk cannot be listed.
+pub fn log_bytes_on(disk: &dyn crate::Disk) -> std::io::Result<u64> {
+    Ok(disk.list()?.iter().filter(|entry| number(&entry.name, "log-").is_some()).map(|it| it.length).sum())
+}

@@ -2,12 +2,12 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 
-use crate::disk::{Disk, DiskFile, Entry, EntryKind};
+use crate::disk::{Disk, DiskFile, Entry, EntryKind, Space};
 use crate::error::{LogError, is_media_error};
 use crate::retired::Retired;
 use crate::segment::PAGE_BYTES;
@@ -262,6 +262,18 @@ impl Disk for RealDisk {
         // Not a copy of `handle`: a failed sync is reported once for all copies, and the log must see it.
         let folder = File::open(&self.home(name).folder).ok()?;
         Some(Retired { file: self.open_file(name).ok()?, folder })
+    }
+
+    fn space(&self, name: &str) -> Option<Space> {
+        let (home, log) = (self.home(name), self.log.as_deref().unwrap_or(self));
+        let found = rustix::fs::fstatvfs(&home.handle).ok().filter(|found| found.f_blocks > 0)?;
+        // Root may use the blocks that the file system reserves.
+        let blocks = if rustix::process::geteuid().is_root() { found.f_bfree } else { found.f_bavail };
+        Some(Space {
+            free: blocks.saturating_mul(found.f_frsize),
+            total: found.f_blocks.saturating_mul(found.f_frsize),
+            holds_log: home.handle.metadata().ok()?.dev() == log.handle.metadata().ok()?.dev(),
+        })
     }
 
     fn sync_dir(&self) -> io::Result<()> {

@@ -30,6 +30,7 @@ fn main() -> io::Result<()> {
     let appended = Message::Appended { term: Term(1), matched: Index(7) };
     seed("packet", "appended", &Packet::Protocol(appended.clone()).to_bytes())?;
     let chunk = Chunk {
+        compressed: None,
         transfer: 5,
         at: Index(3),
         total: 9,

@@ -49,6 +49,7 @@ impl From<Failure> for Status {
                     "synod: member {member} is not known to support this request: it runs an older release, or has not connected yet; upgrade, start or remove it, and try again"
                 ),
             ),
+            Failure::NoSpace => synod_kv::OpError::NoSpace.into(),
             Failure::TooLarge => request_too_large(),
             Failure::Unsupported(what) => Status::new(Code::FailedPrecondition, what),
             Failure::Behind => Status::new(

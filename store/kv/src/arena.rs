@@ -167,6 +167,14 @@ impl Arena {
         (at, header.write_record(pair, &mut self.tail.bytes))
     }
 
+    /// Appends a version whose long value the caller stores.
+    pub(crate) fn append_stub(&mut self, rev: Rev, pair: &KeyValue<'_>) -> At {
+        let header = Header::of_stub(rev, pair);
+        let at = self.begin(rev, false, header.record_len());
+        header.write_record(pair, &mut self.tail.bytes);
+        at
+    }
+
     /// Skips the revisions up to `last`, so that chunks with them can be inserted later.
     pub(crate) fn leave_gap(&mut self, last: Rev) {
         assert!(self.tail.last < last, "revisions ascend: {last:?} after {:?}", self.tail.last);

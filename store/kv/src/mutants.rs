@@ -16,6 +16,12 @@ synod_core::thread_mutants! {
     RepairSkipsOwnFiles,
     /// A snapshot replaces the log while that has the last copy of a damaged value.
     RepairDropsLog,
+    /// Files that could not be rewritten right after a compaction stay as they are.
+    ReclaimsOnce,
+    /// All values of a peer's state are written again, beside the member's own copies.
+    ReceivesSecondCopy,
+    /// Writes are accepted although the data volume is full, and their values stay in memory.
+    IgnoresFullVolume,
     /// A watcher whose queue is full misses what did not fit (etcd 17529).
     WatchLosesWhenFull,
     /// A watcher that catches up is given the last revision of each pass twice (etcd 15271).

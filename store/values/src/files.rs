@@ -19,6 +19,7 @@ use crate::cache::Cache;
 use crate::run::{Block, Run, Sealed};
 use crate::scratch::Scratch;
 use crate::segment::{self, HEADER, Segment, Shared, within};
+use crate::volume::Volume;
 
 /// Runs that share one sync when sealing is behind.
 const RUNS_AT_ONCE: usize = 4;
@@ -88,7 +89,12 @@ pub struct Files {
     fresh: Mutex<Option<Arc<Segment>>>,
     /// The segment for values that outlived their neighbours, and will probably live longer than new ones.
     pub(crate) survivors: Mutex<Option<Arc<Segment>>>,
+    /// The number of the first segment that this process has created.
+    first_number: u64,
+    pub(crate) volume: Mutex<Volume>,
     next_number: AtomicU64,
+    /// Locked while segments that have left `known` are still on the disk.
+    deleting: Mutex<()>,
     known: Mutex<Known>,
 }
 
@@ -106,6 +112,8 @@ struct Known {
     segments: BTreeMap<u64, Option<Arc<Segment>>>,
     /// The segments that each snapshot names.
     snapshots: BTreeMap<Index, BTreeSet<u64>>,
+    /// The snapshots that may be read although their files are gone.
+    guarded: Vec<(Index, Weak<()>)>,
     /// How often a snapshot was announced.
     announcements: u64,
 }
@@ -131,6 +139,7 @@ impl Files {
     }
 
     fn new(disk: Arc<dyn Disk>, options: Options, found: BTreeSet<u64>) -> Arc<Files> {
+        let first_number = found.last().map_or(1, |last| last.saturating_add(1));
         let cache = Cache::new(options.cache_bytes);
         Arc::new(Files {
             options,
@@ -145,7 +154,10 @@ impl Files {
             queued: Condvar::new(),
             fresh: Mutex::default(),
             survivors: Mutex::default(),
-            next_number: found.last().map_or(1, |last| last.saturating_add(1)).into(),
+            first_number,
+            volume: Mutex::default(),
+            next_number: first_number.into(),
+            deleting: Mutex::default(),
             known: Mutex::new(Known {
                 segments: found.into_iter().map(|number| (number, None)).collect(),
                 ..Known::default()
@@ -169,13 +181,18 @@ impl Files {
             damaged_files,
             file_bytes,
             cached_bytes: self.shared.cache.bytes() as u64,
-            unsealed_bytes: self.queue.lock().bytes,
+            unsealed_bytes: self.unsealed_bytes(),
             blocks_read: self.shared.blocks_read.load(Relaxed),
             reads_failed: self.shared.reads_failed.load(Relaxed),
         }
     }
 
+    pub(crate) fn unsealed_bytes(&self) -> u64 {
+        self.queue.lock().bytes
+    }
+
     pub(crate) fn enqueue(&self, run: &Arc<Run>) {
+        assert!(run.sealed().is_none(), "only a new run waits for its seal");
         let mut queue = self.queue.lock();
         queue.runs.push_back((Arc::downgrade(run), run.bytes));
         queue.bytes += run.bytes;
@@ -194,14 +211,36 @@ impl Files {
     /// If they cannot be written; they keep waiting then.
     pub fn seal(&self) -> io::Result<bool> {
         let mut fresh = self.fresh.lock();
-        let oldest: Vec<_> = self.queue.lock().runs.iter().take(RUNS_AT_ONCE).cloned().collect();
+        // One run may fit where several do not.
+        let count = if self.volume.lock().failure.is_some() { 1 } else { RUNS_AT_ONCE };
+        let oldest: Vec<_> = self.queue.lock().runs.iter().take(count).cloned().collect();
         // The others belonged to a state that was replaced.
         let runs: Vec<Arc<Run>> = oldest.iter().filter_map(|(run, _)| run.upgrade()).collect();
-        self.write(&mut fresh, &runs, true)?;
+        let written = self.check_room(&runs).and_then(|()| self.write(&mut fresh, &runs, true));
         let mut queue = self.queue.lock();
-        queue.runs.drain(..oldest.len());
-        queue.bytes -= oldest.iter().map(|(_, bytes)| bytes).sum::<u64>();
-        Ok(!oldest.is_empty())
+        if written.is_ok() {
+            assert!(
+                runs.iter().all(|run| run.sealed().is_some()),
+                "a run leaves the queue only when it is sealed"
+            );
+            queue.runs.drain(..oldest.len());
+        }
+        queue.runs.retain(|(run, _)| run.strong_count() > 0);
+        queue.bytes = queue.runs.iter().map(|(_, bytes)| bytes).sum();
+        drop(queue);
+        self.volume.lock().failure = written.as_ref().err().map(io::Error::kind);
+        self.measure();
+        written.map(|()| !oldest.is_empty())
+    }
+
+    /// New values leave room for a snapshot, without which no file can be deleted.
+    fn check_room(&self, runs: &[Arc<Run>]) -> io::Result<()> {
+        let (volume, bytes) = (self.measure(), runs.iter().map(|run| run.bytes).sum::<u64>());
+        if bytes <= volume.free().saturating_sub(volume.floor(&self.options)) {
+            return Ok(());
+        }
+        let what = format!("{}: not enough disk space for {bytes} more bytes of values", self.disk.path(""));
+        Err(io::Error::new(io::ErrorKind::StorageFull, what))
     }
 
     /// Seals runs as they come, until [`Files::close`]: the work of one thread.
@@ -238,6 +277,7 @@ impl Files {
         }
         // It goes back only if everything succeeds.
         let segment = to.take().map_or_else(|| self.create(), Ok)?;
+        assert!(segment.number >= self.first_number, "the files of an earlier process get no more blocks");
         let start = segment.length();
         let mut bytes = if start == 0 { HEADER.to_vec() } else { Vec::new() };
         let (mut places, mut plains) = (Vec::new(), Vec::new());
@@ -260,20 +300,27 @@ impl Files {
             0 => segment.file.sync_all().and_then(|()| self.disk.sync_dir()),
             _ => segment.file.sync_data(),
         });
+        if written.as_ref().is_err_and(synod_wal::is_full) {
+            // Nothing refers to the part that was written, and its space is needed.
+            let _ = segment.file.shrink(start);
+        }
         written.map_err(|error| within(&segment.path, &error))?;
-        segment.length.store(start + bytes.len() as u64, Relaxed);
+        let before = segment.length.swap(start + bytes.len() as u64, Relaxed);
+        assert_eq!(before, start, "a segment has one writer");
         for (offset, plain) in plains.iter().filter(|_| caches) {
             self.shared.cache.insert((segment.number, *offset), plain);
         }
         runs.iter().zip(places).for_each(|(run, sealed)| run.seal(sealed));
-        *to = Some(segment).filter(|segment| segment.length() < self.options.segment_bytes);
+        *to = Some(segment)
+            .filter(|segment| segment.length() < self.volume.lock().segment_bytes(&self.options));
         Ok(())
     }
 
     fn create(&self) -> io::Result<Arc<Segment>> {
         let number = self.next_number.fetch_add(1, Relaxed);
         let segment = Arc::new(Segment::create(&*self.disk, number, self.shared.clone())?);
-        self.known.lock().segments.insert(number, Some(segment.clone()));
+        let other = self.known.lock().segments.insert(number, Some(segment.clone()));
+        assert!(other.is_none(), "the number of a segment is used once");
         Ok(segment)
     }
 
@@ -284,6 +331,15 @@ impl Files {
         }
         let segment = Arc::new(Segment::open(&*self.disk, number, self.shared.clone())?);
         Ok(self.known.lock().segments.entry(number).or_default().get_or_insert(segment).clone())
+    }
+
+    /// All segments that can be opened, and are durable up to their length.
+    pub(crate) fn durable_segments(&self) -> BTreeMap<u64, Arc<Segment>> {
+        let _deleting = self.deleting.lock();
+        let numbers: Vec<u64> = self.known.lock().segments.keys().copied().collect();
+        let opened = numbers.into_iter().filter_map(|number| Some((number, self.segment(number).ok()?)));
+        // An earlier process may have ended before its sync. Opening the log has synced the names.
+        opened.filter(|(number, it)| *number >= self.first_number || it.file.settle(0).is_ok()).collect()
     }
 
     /// Appends no more to the segments that `is_spent` chooses, so that they can be deleted.
@@ -300,13 +356,41 @@ impl Files {
         known.announcements += 1;
     }
 
-    /// Deletes the segments that no state in memory and no snapshot needs, and returns their number.
+    /// Keeps the segments of the snapshot at `at` as long as the result exists.
+    #[must_use]
+    pub fn guard(&self, at: Index) -> Arc<()> {
+        let (guard, mut known) = (Arc::new(()), self.known.lock());
+        known.guarded.retain(|(_, guard)| guard.strong_count() > 0);
+        known.guarded.push((at, Arc::downgrade(&guard)));
+        guard
+    }
+
+    /// Deletes the segments that no state in memory and no snapshot needs, and returns their number. Also measures the
+    /// [space](Files::space).
     ///
     /// # Errors
     /// If the disk cannot be listed, or a file cannot be deleted; the next start finds it again.
     pub fn sweep(&self) -> io::Result<usize> {
-        let is_unused =
-            |segment: &Option<Arc<Segment>>| segment.as_ref().is_none_or(|it| Arc::strong_count(it) == 1);
+        let deleted = self.delete_unneeded(0)?;
+        let unused = |known: &Known| {
+            known.segments.values().filter(|it| is_unused(it)).flatten().map(|it| it.length()).sum()
+        };
+        let stale: u64 = unused(&self.known.lock());
+        let log_bytes = self.crowding_log_bytes()?;
+        let mut volume = self.volume.lock();
+        volume.stale_bytes = stale + log_bytes;
+        volume.files_deleted += deleted as u64;
+        Ok(deleted)
+    }
+
+    /// The numbers of the segments that this process has created.
+    pub(crate) fn own_numbers(&self) -> std::ops::Range<u64> {
+        self.first_number..self.next_number.load(Relaxed)
+    }
+
+    /// Deletes the unneeded segments from this number on.
+    pub(crate) fn delete_unneeded(&self, first: u64) -> io::Result<usize> {
+        let _deleting = self.deleting.lock();
         let (mut gone, before): (BTreeSet<Index>, u64) = {
             let known = self.known.lock();
             if known.snapshots.len() <= SNAPSHOTS_USUAL && !known.segments.values().any(is_unused) {
@@ -320,12 +404,25 @@ impl Files {
             gone.retain(|at| !present.contains(at));
         }
         let doomed: Vec<u64> = {
-            let Known { segments, snapshots, announcements } = &mut *self.known.lock();
+            let Known { segments, snapshots, guarded, announcements } = &mut *self.known.lock();
+            gone.retain(|at| !guarded.iter().any(|(other, guard)| other == at && guard.strong_count() > 0));
             // A snapshot that had failed may have been begun again since the listing.
             snapshots.retain(|at, _| !gone.contains(at) || *announcements != before);
             let is_named = |number: &u64| snapshots.values().any(|named| named.contains(number));
-            let doomed = segments.extract_if(.., |number, segment| is_unused(segment) && !is_named(number));
-            doomed.map(|(number, _)| number).collect()
+            let doomed =
+                segments.extract_if(first.., |number, segment| is_unused(segment) && !is_named(number));
+            let close = |(number, segment): (u64, Option<Arc<Segment>>)| {
+                assert!(
+                    number < self.next_number.load(Relaxed),
+                    "the name of a deleted segment is never used again"
+                );
+                assert!(
+                    segment.is_none_or(|it| it.number == number),
+                    "the unused segment is the one that is deleted"
+                );
+                number
+            };
+            doomed.map(close).collect()
         };
         for number in &doomed {
             self.shared.cache.forget(*number);
@@ -340,6 +437,11 @@ impl Files {
         }
         Ok(doomed.len())
     }
+}
+
+/// Whether no state in memory has a run in this segment, and nothing appends to it.
+fn is_unused(segment: &Option<Arc<Segment>>) -> bool {
+    segment.as_ref().is_none_or(|it| Arc::strong_count(it) == 1)
 }
 
 impl fmt::Debug for Files {

@@ -10,6 +10,7 @@
 //! - [`Reader`]: reading, with or without waiting for the disk
 //! - `reclaim`: rewriting files that hold mostly compacted values; `table`: the list of runs in a snapshot
 //! - `repair`: the scrub, and replacing the runs of damaged files; `scan`: finding blocks without a table
+//! - `volume`: free space and the reserve; `reception`: the values of a peer's state
 //! - `block`, `segment`: the format; `scratch`: nameless files for commands that have no data directory
 //!
 //! All access to a member's files goes through [`synod_wal::Disk`], so the simulator injects its faults here, too.
@@ -18,6 +19,7 @@ mod block;
 mod cache;
 mod files;
 mod reader;
+mod reception;
 mod reclaim;
 mod repair;
 mod run;
@@ -26,10 +28,12 @@ mod scratch;
 mod segment;
 mod table;
 mod values;
+mod volume;
 
 pub use files::{Files, Numbers, Options};
 pub use reader::{Place, Reader, Stored};
-pub use reclaim::Reclaimed;
+pub use reception::Reception;
+pub use reclaim::{Pace, Reclaimed, Remainder};
 pub use repair::{DamagedRun, Rewritten};
 pub use scan::BlockIndex;
 pub use synod_wal::{Disk, RawFile};

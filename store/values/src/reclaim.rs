@@ -3,17 +3,22 @@
 //! A run without a kept value is dropped. A segment that is less than half kept has its kept values rewritten, so
 //! files take at most about twice what is kept, and each removed byte moves at most one other. The work is done on a
 //! frozen state and changes no run: other frozen states and older snapshots keep what they need.
+//!
+//! A round rewrites only as many segments as the volume has room for, the emptiest first. The next round follows when a
+//! snapshot has freed them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+
+use synod_core::space::Room;
 
 use crate::Rev;
 use crate::block::ENTRY_BYTES;
 use crate::files::Files;
 use crate::reader::Reader;
 use crate::run::Run;
-use crate::segment::Segment;
+use crate::segment::{HEADER, Segment};
 use crate::values::{OpenRun, Values};
 
 /// The runs that replace the first ones of a state.
@@ -21,34 +26,66 @@ use crate::values::{OpenRun, Values};
 pub struct Reclaimed {
     before: Vec<Arc<Run>>,
     after: Vec<Arc<Run>>,
+    /// What is left for another round.
+    pub remainder: Remainder,
+}
+
+/// What a round has left to do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Remainder {
+    /// Nothing.
+    #[default]
+    None,
+    /// Segments, the smallest of which keeps so many bytes: see [`Files::can_rewrite`].
+    Postponed(u64),
+    /// Segments that could not be rewritten.
+    Failed,
+}
+
+/// How many segments a round rewrites.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Pace {
+    /// As many as fit.
+    #[default]
+    AsRoomAllows,
+    /// One: after a failure, because a quota may leave less room than the volume shows.
+    OneFile,
+}
+
+/// The stored size of what a segment keeps, if all its values compress alike, and that of all its blocks.
+#[derive(Clone, Copy)]
+struct Usage {
+    kept: u64,
+    stored: u64,
 }
 
 impl Values {
     /// Rewrites the segments that hold mostly removed values. `kept` gives the revision and the length of every value that
     /// is still needed, in any order. Waits for the disk: call it on a copy, and pass the result to [`Values::replace`].
-    pub fn reclaim<I: Iterator<Item = (Rev, usize)>>(&self, kept: impl Fn() -> I) -> Reclaimed {
+    pub fn reclaim<I: Iterator<Item = (Rev, usize)>>(&self, pace: Pace, kept: impl Fn() -> I) -> Reclaimed {
         let Some(files) = self.files.as_ref().filter(|_| self.has_runs()) else {
+            self.files.iter().for_each(|files| files.volume.lock().is_reclaiming = false);
             return Reclaimed::default();
         };
-        // A run that cannot be sealed now is left for the next time.
-        while self.runs.last().is_some_and(|run| run.sealed().is_none()) && files.seal().unwrap_or(false) {}
-        let before = self.sealed_runs().to_vec();
+        // A run that cannot be sealed now can still be dropped.
+        let _ = self.seal();
+        let before = self.runs.to_vec();
         let mut kept_bytes = vec![0; before.len()];
         for (rev, length) in kept() {
             if let Some(bytes) = kept_bytes.get_mut(self.run_of(rev)) {
                 *bytes += (ENTRY_BYTES + length) as u64;
             }
         }
-        // By segment: the stored size of what is kept, if all values compress alike.
-        let mut of_segments: BTreeMap<u64, u64> = BTreeMap::new();
+        let mut usages = BTreeMap::new();
         for (run, bytes) in before.iter().zip(&kept_bytes) {
-            let Some(sealed) = run.sealed() else { continue };
-            *of_segments.entry(sealed.segment.number).or_default() +=
+            // Damaged segments are left to the repair.
+            let Some(sealed) = run.sealed().filter(|sealed| !sealed.segment.is_damaged()) else { continue };
+            let stored = sealed.segment.length().saturating_sub(HEADER.len() as u64);
+            usages.entry(sealed.segment.number).or_insert(Usage { kept: 0, stored }).kept +=
                 sealed.bytes() * bytes / run.bytes.max(1);
         }
-        let is_spent = |segment: &Segment| {
-            of_segments.get(&segment.number).is_some_and(|kept| *kept < segment.length() / 2)
-        };
+        let (chosen, mut remainder) = files.choose(usages, pace);
+        let is_spent = |segment: &Segment| chosen.contains(&segment.number);
         let moves: Vec<bool> =
             before.iter().map(|run| run.sealed().is_some_and(|sealed| is_spent(&sealed.segment))).collect();
         files.stop_appending(is_spent);
@@ -65,14 +102,19 @@ impl Values {
             let from = moved.partition_point(|rev| self.run_of(*rev) < group[0]);
             let rewritten =
                 moves[group[0]].then(|| self.rewrite(files, &moved[from..upto])).and_then(|runs| {
-                    runs.inspect_err(
-                        |error| tracing::warn!(%error, "cannot reclaim the space of compacted values"),
-                    )
+                    runs.inspect_err(|error| {
+                        tracing::warn!(%error, "cannot reclaim the space of compacted values; retrying");
+                        remainder = Remainder::Failed;
+                    })
                     .ok()
                 });
             after.extend(rewritten.unwrap_or_else(|| group.iter().map(|run| before[*run].clone()).collect()));
         }
-        Reclaimed { before, after }
+        let bytes: u64 = after.iter().map(|run| run.bytes).sum();
+        let needed_bytes = before.iter().zip(&kept_bytes).map(|(run, kept)| run.bytes.min(*kept)).sum();
+        assert!(bytes >= needed_bytes, "reclaiming keeps every value that is needed");
+        files.volume.lock().is_reclaiming = remainder != Remainder::None;
+        Reclaimed { before, after, remainder }
     }
 
     /// Writes these values as new runs.
@@ -84,7 +126,7 @@ impl Values {
     /// Takes over what was reclaimed in an earlier copy of this state; a result for any other state is ignored. Dropping
     /// the result afterwards frees the old runs.
     pub fn replace(&mut self, reclaimed: &Reclaimed) {
-        let Reclaimed { before, after } = reclaimed;
+        let Reclaimed { before, after, .. } = reclaimed;
         if let Some((first, later)) = self.runs.split_at_checked(before.len())
             && first.iter().zip(before).all(|(one, other)| Arc::ptr_eq(one, other))
         {
@@ -94,6 +136,40 @@ impl Values {
 }
 
 impl Files {
+    /// The segments to rewrite in this round.
+    fn choose(&self, usages: BTreeMap<u64, Usage>, pace: Pace) -> (BTreeSet<u64>, Remainder) {
+        let volume = self.measure();
+        // While writes are refused, a smaller gain is worth the work.
+        let eighths = if volume.room > Room::Ample { 7 } else { 4 };
+        let mut spent: Vec<_> =
+            usages.into_iter().filter(|(_, it)| it.kept * 8 < it.stored * eighths).collect();
+        spent.sort_by_key(|(_, usage)| usage.kept * 1000 / usage.stored);
+        // Only the first segment may use the reserve.
+        let spare = match pace {
+            Pace::AsRoomAllows => volume.rewritable_bytes().saturating_sub(volume.reserve(&self.options)),
+            Pace::OneFile => 0,
+        };
+        let (mut chosen, mut bytes, mut left) = (BTreeSet::new(), 0, Vec::new());
+        for (number, Usage { kept, .. }) in spent {
+            if kept == 0 || bytes + kept <= if bytes == 0 { volume.rewritable_bytes() } else { spare } {
+                chosen.insert(number);
+                bytes += kept;
+            } else {
+                left.push(kept);
+            }
+        }
+        assert!(bytes <= volume.rewritable_bytes(), "a round fits on the volume");
+        (chosen, left.into_iter().min().map_or(Remainder::None, Remainder::Postponed))
+    }
+
+    /// Whether there is room to rewrite so many bytes. The reserve is not used while a snapshot is about to free space.
+    #[must_use]
+    pub fn can_rewrite(&self, bytes: u64) -> bool {
+        let volume = self.volume.lock();
+        let held_back = if volume.stale_bytes > 0 { volume.reserve(&self.options) } else { 0 };
+        bytes + held_back <= volume.rewritable_bytes()
+    }
+
     /// Writes values, whose revisions ascend, as new runs.
     pub(crate) fn write_survivors(
         &self,
@@ -105,8 +181,10 @@ impl Files {
             runs.extend(run.map(Arc::new));
             self.write(&mut self.survivors.lock(), &runs[sealed..], false)
         };
+        let mut last = None;
         for value in values {
             let (rev, value) = value?;
+            assert!(last.replace(rev) < Some(rev), "revisions ascend");
             seal(open.push(rev, &value, &self.options))?;
         }
         seal(open.close())?;

@@ -68,8 +68,8 @@ pub struct BlockIndex {
     disk: Arc<dyn Disk>,
     /// The blocks that begin after `position`, the earliest last.
     ahead: Vec<(RangeInclusive<Rev>, u64, Range<u64>)>,
-    /// The plain blocks that cover `position`, with their last revisions.
-    open: Vec<(Rev, Bytes)>,
+    /// The plain blocks that cover `position`, with their last revisions and their places.
+    open: Vec<(Rev, Bytes, u64, Range<u64>)>,
     position: Rev,
 }
 
@@ -98,15 +98,22 @@ impl BlockIndex {
     /// For a failure that is not damage.
     pub fn advance_to(&mut self, rev: Rev) -> io::Result<impl Iterator<Item = &[u8]>> {
         assert!(std::mem::replace(&mut self.position, rev) <= rev, "a pass never goes back");
-        self.open.retain(|(last, _)| *last >= rev);
+        self.open.retain(|(last, ..)| *last >= rev);
         while let Some((revs, number, place)) = self.ahead.pop_if(|(revs, ..)| *revs.start() <= rev) {
             if revs.contains(&rev)
                 && let Some(mut file) = RawFile::open(&*self.disk, &segment::name(number))?
                 && let Some((_, plain)) = block::recognise(&file.read(place.clone())?, number, place.start)
             {
-                self.open.push((*revs.end(), plain));
+                self.open.push((*revs.end(), plain, number, place));
             }
         }
-        Ok(self.open.iter().filter_map(move |(_, plain)| block::find(plain, rev)))
+        Ok(self.open.iter().filter_map(move |(_, plain, ..)| block::find(plain, rev)))
+    }
+
+    /// The segment, the place and the plain length of each block that has this value at the current revision.
+    pub(crate) fn places_of(&self, value: &[u8]) -> impl Iterator<Item = (u64, Range<u64>, usize)> {
+        let equal =
+            self.open.iter().filter(move |(_, plain, ..)| block::find(plain, self.position) == Some(value));
+        equal.map(|(_, plain, number, place)| (*number, place.clone(), plain.len()))
     }
 }

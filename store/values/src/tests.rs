@@ -50,7 +50,8 @@ fn assert_holds(values: &Values, mains: impl IntoIterator<Item = i64>) {
 }
 
 fn reclaim(values: &mut Values, kept: impl Iterator<Item = i64> + Clone) {
-    let reclaimed = values.reclaim(|| kept.clone().map(|main| (rev(main), value(main).len())));
+    let reclaimed =
+        values.reclaim(crate::Pace::default(), || kept.clone().map(|main| (rev(main), value(main).len())));
     values.replace(&reclaimed);
 }
 
@@ -184,4 +185,29 @@ fn malformed_tables_do_no_harm() {
         let main = 1 + rng.below(100) as i64;
         assert!(read(&values, main).ok().is_none_or(|it| it == value(main)));
     }
+}
+
+/// A peer's state fits where a second copy would not. Damaged blocks and other bytes under the same revision are not
+/// reused, and an attempt that does not fit leaves no file.
+#[test]
+fn a_received_state_reuses_intact_blocks() {
+    let disk = SimDisk::new(0);
+    drop(filled(&open(&disk), 1000));
+    disk.edit("values-0000000000000002", |bytes| bytes[700] ^= 1);
+    let (files, names) = (open(&disk), disk.names());
+    let sent = |main: i64| value(if main % 50 == 0 { main + 5000 } else { main });
+    let receive = |count: i64| -> io::Result<Values> {
+        let mut reception = files.receive();
+        let mut values = Values::new(Some(files.clone()));
+        reception.plan_for(count as u64 * 100)?;
+        (1..=count).try_for_each(|main| reception.push(&mut values, rev(main), &sent(main)))?;
+        reception.finish(&mut values).map(|()| values)
+    };
+    disk.limit_data_volume(30_000);
+    assert_eq!(receive(2000).unwrap_err().kind(), io::ErrorKind::StorageFull);
+    assert_eq!((disk.names(), files.numbers().unsealed_bytes), (names, 0));
+    let (table, last) = snapshot(&disk, &receive(1100).unwrap(), 1).unwrap();
+    disk.power_cut(Loss::Everything);
+    let values = table.open(&open(&disk)).unwrap().0;
+    assert!(last.main > 1080 && (1..=last.main).all(|main| read(&values, main).unwrap() == sent(main)));
 }

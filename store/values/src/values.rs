@@ -13,7 +13,8 @@ use crate::run::{Run, find_in};
 
 /// Values by the revisions that wrote them. A copy takes some kilobytes, and does not change with the original.
 ///
-/// Invariant: revisions ascend through `runs` and then `open`; the sealed runs come first.
+/// Invariant: revisions ascend through `runs` and then `open`; the sealed runs come first, except during a
+/// [`Reception`](crate::Reception).
 #[derive(Clone, Debug, Default)]
 pub struct Values {
     /// `None` for a store that keeps everything in memory, and nothing here.
@@ -96,11 +97,38 @@ impl Values {
     /// fallen behind by [`Options::unsealed_bytes_max`].
     pub fn push(&mut self, rev: Rev, value: &[u8]) {
         let files = self.files.as_ref().expect("without files it takes no value");
-        if let Some(run) = self.open.push(rev, value, &files.options).map(Arc::new) {
-            self.runs_bytes += run.bytes;
-            files.enqueue(&run);
-            Arc::make_mut(&mut self.runs).push(run);
+        assert!(self.runs.last().is_none_or(|run| run.last < rev), "revisions ascend");
+        if let Some(run) = self.open.push(rev, value, &files.options) {
+            self.push_run(run);
         }
+    }
+
+    /// Appends a run that is on the disk already, after all values so far.
+    pub(crate) fn adopt(&mut self, run: Run) {
+        self.open.close().into_iter().chain([run]).for_each(|run| self.push_run(run));
+    }
+
+    fn push_run(&mut self, run: Run) {
+        assert!(self.runs.last().is_none_or(|before| before.last < run.last), "runs ascend");
+        let run = Arc::new(run);
+        self.runs_bytes += run.bytes;
+        if let Some(files) = self.files.as_ref().filter(|_| run.sealed().is_none()) {
+            files.enqueue(&run);
+        }
+        Arc::make_mut(&mut self.runs).push(run);
+    }
+
+    /// Seals all full runs.
+    ///
+    /// # Errors
+    /// If one cannot be written.
+    pub fn seal(&self) -> io::Result<()> {
+        let Some(files) = &self.files else { return Ok(()) };
+        for run in self.runs.iter() {
+            while run.sealed().is_none() && files.seal()? {}
+            assert!(run.sealed().is_some(), "a run is queued until it is sealed");
+        }
+        Ok(())
     }
 
     /// Where the value of a revision is.

@@ -1,12 +1,14 @@
-//! A full disk causes a clear error, and once there is space again, everything acknowledged is still there.
+//! A full disk causes a clear error, loses nothing, and has a way out.
 //!
 //! The tests mount a small file system of their own, which needs root; otherwise they report that they were skipped.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use serde_json::json;
+
 use super::specimen::everything;
-use crate::common::{Client, Cluster, base64, skip};
+use crate::common::{Client, Cluster, base64, skip, until};
 
 /// A mounted file system, which is unmounted when dropped.
 struct Mounted(PathBuf);
@@ -18,6 +20,14 @@ impl Mounted {
         let mut command = Command::new("mount");
         command.args(["-t", "tmpfs", "-o", &option, "synod-test"]).arg(folder).stderr(Stdio::null());
         command.status().is_ok_and(|status| status.success()).then(|| Mounted(folder.to_owned()))
+    }
+
+    /// Takes all but so many MiB, until the file is dropped.
+    fn crowd(&self, mib: u64) -> std::fs::File {
+        let mut file = tempfile::tempfile_in(&self.0).expect("created");
+        std::io::copy(&mut std::io::repeat(0), &mut file).expect_err("the volume is small");
+        file.set_len(file.metadata().expect("its size").len() - (mib << 20)).expect("shortened");
+        file
     }
 
     fn grow(&self, size: &str) {
@@ -44,39 +54,118 @@ fn skipped() {
     skip("this user may not mount a tmpfs");
 }
 
-/// A log that cannot grow stops the member with an error that names the file; a restart with more space has everything
-/// acknowledged.
+/// 200 kB that compress to half.
+fn value(seed: u64) -> String {
+    let mut rng = synod_core::Rng::new(seed);
+    (0..12_500).map(|_| format!("{:016x}", rng.next_u64())).collect()
+}
+
+/// Writes keys until one is refused for lack of space; returns their number.
+fn fill_up(client: &mut Client) -> u64 {
+    let refused = (0..2000).find_map(|key| Some((key, client.put(&format!("k{key}"), &value(key)).err()?)));
+    let (count, refusal) = refused.expect("the volume is small");
+    assert!(count > 50 && format!("{refusal:?}").contains("space exceeded"), "{count}: {refusal:?}");
+    count
+}
+
+/// Deletes two of three keys, so that no file becomes empty, and compacts.
+fn thin_out(client: &mut Client, count: u64) {
+    let mut revision = json!(0);
+    for key in (0..count).filter(|key| key % 3 > 0) {
+        let deleted = client.call("/v3/kv/deleterange", &json!({ "key": base64(format!("k{key}")) }));
+        revision = deleted.expect("deleting needs no room")["header"]["revision"].clone();
+    }
+    client.call("/v3/kv/compaction", &json!({ "revision": revision })).expect("nor does compacting");
+}
+
+/// A member whose log cannot grow waits, says so, and continues when there is room. It can be stopped meanwhile.
 #[test]
 fn while_it_writes() {
-    let cluster = Cluster::prepare(1, &[]);
-    let Some(disk) = Mounted::at(&cluster.members[0].data, "16m") else { return skipped() };
-    let mut client = revived(&cluster);
-    let mut acknowledged = Vec::new();
-    let value = "v".repeat(500_000);
-    let refusal = loop {
-        let key = format!("key-{:05}", acknowledged.len());
-        match client.put(&key, &value) {
-            Ok(revision) => acknowledged.push((base64(&key), base64(&value), revision)),
-            Err(refusal) => break refusal,
+    let cluster = Cluster::prepare(3, &[]);
+    let Some(disk) = Mounted::at(&cluster.members[0].data, "64m") else { return skipped() };
+    (1..3).for_each(|member| cluster.members[member].start());
+    let (full, mut client) = (&cluster.members[0], cluster.members[1].client());
+    until("the others serve", || client.put("k0", "").is_ok());
+    cluster.revive(0);
+    let mut count = 0;
+    let mut fill_log = |times: usize| {
+        let ballast = disk.crowd(0);
+        while full.log().matches("the disk is full; this member is not ready").count() < times {
+            client.put(&format!("k{count}"), &value(count)).expect("the others continue");
+            count += 1;
+            assert!(count < 500, "a disk of 64 MiB took 100 MB");
         }
-        assert!(acknowledged.len() < 100, "a disk of 16 MiB took 50 MB");
+        until("it is not ready", || full.http().get("/readyz").is_ok_and(|it| it.text().contains("is full")));
+        ballast
     };
-    assert!(acknowledged.len() > 5, "full at once: {refusal:?}");
-    let ended = cluster.members[0].await_exit();
-    assert!(!ended.success(), "{ended}");
-    let log = cluster.members[0].log();
-    assert!(log.contains("not enough disk space for") && log.contains("/log-"), "{log}");
-    assert!(!log.contains("panicked"), "{log}");
+    drop(fill_log(1));
+    until("it continues", || full.client().put("k0", "again").is_ok());
+    let ballast = fill_log(2);
+    assert!(full.terminate().success());
+    drop(ballast);
+    assert_eq!(everything(&mut revived(&cluster)).len() as u64, count);
+}
 
-    // Still full: whether or not the member can start, it loses nothing.
-    disk.grow("64m");
+/// Writes are refused early enough for a compaction to free space, file by file.
+#[test]
+fn a_compaction_is_the_way_out() {
+    let cluster = Cluster::prepare(1, &[]);
+    let Some(_disk) = Mounted::at(&cluster.members[0].data, "48m") else { return skipped() };
     let mut client = revived(&cluster);
-    let mut found = everything(&mut client);
-    // The failed put was not acknowledged, but may have been executed.
-    found.truncate(acknowledged.len());
-    assert!(found == acknowledged, "{} of {} are there", found.len(), acknowledged.len());
-    client.put("again", "1").expect("there is room");
-    assert!(cluster.members[0].terminate().success());
+    let stored = || cluster.members[0].metric("synod_values_file_bytes").expect("a metric");
+    // The first refusals may pass, when the log is truncated.
+    let mut count = fill_up(&mut client);
+    while stored() < 30 << 20 {
+        until("the log makes room", || client.put(&format!("k{count}"), &value(count)).is_ok());
+        count += 1;
+    }
+    thin_out(&mut client, count);
+    until("the space is back", || stored() < 16 << 20 && client.put("k0", &value(0)).is_ok());
+    cluster.members[0].kill();
+    assert_eq!(everything(&mut revived(&cluster)).len() as u64, count.div_ceil(3));
+}
+
+/// A member whose log is elsewhere stops the writes at the others, too, until a compaction has freed its data volume.
+#[test]
+fn a_full_data_volume_raises_the_alarm() {
+    let cluster = Cluster::prepare(3, &[]);
+    let full = &cluster.members[0];
+    let Some(_disk) = Mounted::at(&full.data, "32m") else { return skipped() };
+    full.add_flags([format!("--wal-dir={}", cluster.directory().join("log").display())]);
+    (1..3).for_each(|member| cluster.members[member].start());
+    let mut client = cluster.members[1].client();
+    until("the others serve", || client.put("k0", "").is_ok());
+    cluster.revive(0);
+    let count = fill_up(&mut client);
+    assert!(cluster.members[1].http().get("/health").expect("a page").text().contains("NOSPACE"));
+    assert_eq!(full.metric("synod_disk_full"), Some(1));
+    thin_out(&mut client, count);
+    until("the alarm is cleared", || client.put("k0", &value(0)).is_ok());
+}
+
+/// The state is larger than the volume before compression, and more than half of it after. A member gets it again, once
+/// with nearly all of its own files left, and once with none.
+#[test]
+fn a_repair_fits_on_the_volume() {
+    let cluster = Cluster::prepare(3, &["--snapshot-count=5", "--snapshot-bytes=2000000"]);
+    let member = &cluster.members[0];
+    let Some(_disk) = Mounted::at(&member.data, "64m") else { return skipped() };
+    cluster.start_all();
+    cluster.await_ready();
+    let mut client = cluster.members[1].client();
+    (0..360).for_each(|key| _ = client.put(&format!("k{key}"), &value(key)).expect("there is room"));
+    for (round, lost) in [1, usize::MAX].into_iter().enumerate() {
+        until("it has caught up", || member.client().read("k359").is_ok());
+        assert!(member.terminate().success());
+        let entries = std::fs::read_dir(member.data.join("member")).expect("listed").flatten();
+        let mut files: Vec<_> =
+            entries.filter(|it| it.file_name().to_string_lossy().starts_with("values-")).collect();
+        files.sort_by_key(std::fs::DirEntry::file_name);
+        files.iter().take(lost).for_each(|file| std::fs::remove_file(file.path()).expect("deleted"));
+        let mut repaired = revived(&cluster);
+        assert!((0..360).all(|key| repaired.read(&format!("k{key}")).expect("read") == Some(value(key))));
+        assert!(member.log().matches("received a peer's snapshot").count() > round);
+    }
 }
 
 /// If there is no space for a log, the start fails with an error that names the folder, and succeeds once there is
@@ -99,26 +188,24 @@ fn before_it_begins() {
 /// A snapshot without enough space is reported and retried; the member continues to serve.
 #[test]
 fn while_it_saves_a_snapshot() {
-    // 4 MiB of log leave no space for 3 MB of values, in a snapshot or at half their size in files, until the disk grows.
-    let flags = ["--snapshot-count=1", "--snapshot-bytes=2900000"];
-    let cluster = Cluster::prepare(1, &flags);
-    let Some(disk) = Mounted::at(&cluster.members[0].data, "5m") else { return skipped() };
+    let cluster = Cluster::prepare(1, &["--snapshot-count=3", "--snapshot-bytes=1"]);
+    let member = &cluster.members[0];
+    let Some(disk) = Mounted::at(&member.data, "16m") else { return skipped() };
+    member.add_flags([format!("--wal-dir={}", cluster.directory().join("log").display())]);
     let mut client = revived(&cluster);
-    let mut rng = synod_core::Rng::new(1);
-    let value: String = (0..31_250).map(|_| format!("{:016x}", rng.next_u64())).collect();
-    for i in 0..6 {
-        client.put(&format!("key-{i}"), &value).expect("the log has room");
-    }
-    cluster.members[0].await_log("not enough disk space for");
-    client.put("small", "1").expect("it serves on");
-    disk.grow("64m");
-    for i in 6..16 {
-        client.put(&format!("key-{i}"), &value).expect("there is room");
-    }
-    cluster.members[0].await_log("saved snapshot");
-    cluster.members[0].kill();
-    let mut client = revived(&cluster);
-    assert_eq!(everything(&mut client).len(), 17);
-    assert!(!cluster.members[0].log().contains("panicked"));
-    assert!(cluster.members[0].terminate().success());
+    client.put("kept", &value(1)).expect("there is room");
+    let mut ballast = Vec::new();
+    until("a snapshot fails", || {
+        // An earlier snapshot may free some space meanwhile.
+        ballast.push(disk.crowd(0));
+        client.call("/v3/kv/deleterange", &json!({ "key": base64("none") })).expect("it serves on");
+        member.log().contains("cannot save a snapshot")
+    });
+    let saved = || member.log().matches("saved snapshot").count();
+    let before = saved();
+    drop(ballast);
+    until("it is saved", || saved() > before && client.put("later", "1").is_ok());
+    member.kill();
+    assert_eq!(everything(&mut revived(&cluster)).len(), 2);
+    assert!(member.terminate().success());
 }

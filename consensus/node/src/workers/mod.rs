@@ -12,4 +12,4 @@ mod snapshots;
 
 pub use applied::{AppliedNote, AppliedTracker};
 pub use log::{LogHost, LogJob, LogProgress, LogWorker, Step};
-pub use snapshots::{SnapshotJob, SnapshotWorker};
+pub use snapshots::{FileGuard, Intake, SnapshotJob, SnapshotWorker};

@@ -1,8 +1,10 @@
 //! The snapshot worker: saves this member's snapshots, and receives those of peers.
 
 use std::io;
+use std::sync::Arc;
 
-use synod_core::{Frozen, Index, NodeId, SnapshotRef};
+use bytes::Bytes;
+use synod_core::{Frozen, Index, NodeId, SnapshotRef, SnapshotSource};
 use synod_replica::{Piece, TransferId};
 use synod_wal::{Incoming, LogError, Snapshots};
 
@@ -14,13 +16,52 @@ pub enum SnapshotJob<F> {
     Save(Index, F),
     /// Writes a piece of a peer's snapshot.
     Stage(Piece),
+    /// As [`SnapshotJob::Stage`], for the first piece of a snapshot that goes to the state machine's own files.
+    Convert(Piece, Box<dyn Intake>),
+}
+
+/// Keeps the files that a snapshot names while it can be read, even if its own file was deleted.
+pub type FileGuard = Arc<()>;
+
+/// Turns a peer's snapshot into this member's own form while it arrives, so that the disk never holds both. Dropping it
+/// frees what it has written.
+pub trait Intake: Send {
+    /// Takes the next bytes.
+    ///
+    /// # Errors
+    /// If they are invalid, or cannot be stored.
+    fn append(&mut self, data: Bytes) -> io::Result<()>;
+
+    /// Writes the member's own snapshot, after the last bytes.
+    ///
+    /// # Errors
+    /// As [`Intake::append`], and those of `out`.
+    fn finish(self: Box<Self>, out: &mut dyn io::Write) -> io::Result<FileGuard>;
+}
+
+/// Where the pieces of a peer's snapshot go.
+enum Destination {
+    File(Incoming),
+    /// With the length and the checksum of the pieces so far.
+    Machine(Box<dyn Intake>, u64, u32),
+}
+
+struct GuardedSource {
+    source: Arc<dyn SnapshotSource>,
+    _files: FileGuard,
+}
+
+impl SnapshotSource for GuardedSource {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.source.read_at(offset, buffer)
+    }
 }
 
 /// The writer of a member's snapshots.
 pub struct SnapshotWorker {
     snapshots: Snapshots,
     /// The snapshot that a peer is sending.
-    incoming: Option<(NodeId, TransferId, Incoming)>,
+    incoming: Option<(NodeId, TransferId, Destination)>,
 }
 
 impl SnapshotWorker {
@@ -37,50 +78,78 @@ impl SnapshotWorker {
     pub fn run(&mut self, job: SnapshotJob<impl Frozen>) -> Result<DiskEvent, LogError> {
         match job {
             SnapshotJob::Save(at, frozen) => match self.write(at, |out| frozen.save(at, out)) {
-                Ok(snapshot) => Ok(DiskEvent::Saved(snapshot)),
+                Ok((snapshot, ())) => Ok(DiskEvent::Saved(snapshot)),
                 Err(error) => {
                     check_directory(&error)?;
                     tracing::error!(%error, "cannot save a snapshot; retrying");
                     Ok(DiskEvent::SaveFailed)
                 }
             },
-            SnapshotJob::Stage(piece) => self.stage(&piece).or_else(|error| {
-                check_directory(&error)?;
-                tracing::error!(peer = %piece.from, %error, "cannot receive a peer's snapshot");
-                Ok(DiskEvent::StageFailed(piece.from, piece.transfer))
-            }),
+            SnapshotJob::Stage(piece) => self.receive(&piece, None),
+            SnapshotJob::Convert(piece, intake) => self.receive(&piece, Some(intake)),
         }
     }
 
-    fn write(
+    fn write<T>(
         &self,
         at: Index,
-        fill: impl FnOnce(&mut dyn io::Write) -> io::Result<()>,
-    ) -> io::Result<SnapshotRef> {
+        fill: impl FnOnce(&mut dyn io::Write) -> io::Result<T>,
+    ) -> io::Result<(SnapshotRef, T)> {
         let mut writer = self.snapshots.create(at)?;
-        fill(&mut writer)?;
+        let filled = fill(&mut writer)?;
         let bytes = writer.written();
         let file = writer.finish()?;
         assert_eq!((file.at(), file.bytes()), (at, bytes), "the file holds what was written");
-        Ok(file.to_ref())
+        Ok((file.to_ref(), filled))
     }
 
-    fn stage(&mut self, piece: &Piece) -> io::Result<DiskEvent> {
+    fn receive(&mut self, piece: &Piece, intake: Option<Box<dyn Intake>>) -> Result<DiskEvent, LogError> {
+        assert!(intake.is_none() || piece.offset == 0, "an intake begins with the first piece");
+        self.stage(piece, intake).or_else(|error| {
+            check_directory(&error)?;
+            tracing::error!(peer = %piece.from, %error, "cannot receive a peer's snapshot");
+            Ok(DiskEvent::StageFailed(piece.from, piece.transfer))
+        })
+    }
+
+    fn stage(&mut self, piece: &Piece, intake: Option<Box<dyn Intake>>) -> io::Result<DiskEvent> {
         let Piece { from, transfer, at, .. } = *piece;
         if piece.offset == 0 {
             // The earlier one may have the same file name, and takes room.
             self.incoming = None;
-            self.incoming = Some((from, transfer, self.snapshots.receive(at, piece.total)?));
+            let destination = match intake {
+                Some(intake) => Destination::Machine(intake, 0, 0),
+                None => Destination::File(self.snapshots.receive(at, piece.total)?),
+            };
+            self.incoming = Some((from, transfer, destination));
         }
         let current = self.incoming.take_if(|(sender, id, _)| (*sender, *id) == (from, transfer));
         // An earlier piece has failed, and was reported.
-        let Some((.., mut incoming)) = current else { return Ok(DiskEvent::StageFailed(from, transfer)) };
-        incoming.append(piece.offset, &piece.data)?;
-        let Some(sum) = piece.sum else {
-            self.incoming = Some((from, transfer, incoming));
-            return Ok(DiskEvent::Staged(from, transfer, piece.offset + piece.data.len() as u64));
+        let Some((.., mut destination)) = current else { return Ok(DiskEvent::StageFailed(from, transfer)) };
+        let upto = piece.offset + piece.data.len() as u64;
+        match &mut destination {
+            Destination::File(file) => file.append(piece.offset, &piece.data)?,
+            Destination::Machine(intake, length, sum) => {
+                assert_eq!(piece.offset, *length, "pieces come in order, without gaps");
+                (*length, *sum) = (upto, crc32c::crc32c_append(*sum, &piece.data));
+                intake.append(piece.data.clone())?;
+            }
+        }
+        let Some(sent) = piece.sum else {
+            self.incoming = Some((from, transfer, destination));
+            return Ok(DiskEvent::Staged(from, transfer, upto));
         };
-        let snapshot = incoming.finish(sum)?.to_ref();
+        let snapshot = match destination {
+            Destination::File(file) => file.finish(sent)?.to_ref(),
+            Destination::Machine(_, _, sum) if sum != sent => {
+                let what = format!("its checksum is {sum:08x}, {sent:08x} was sent");
+                return Err(LogError::NotAsSent { at, what }.into());
+            }
+            Destination::Machine(intake, ..) => {
+                let (own, _files) = self.write(at, |out| intake.finish(out))?;
+                SnapshotRef { source: Arc::new(GuardedSource { source: own.source, _files }), ..own }
+            }
+        };
         tracing::info!(index = at.0, bytes = piece.total, %from, "received a peer's snapshot");
         Ok(DiskEvent::Installed(from, transfer, snapshot))
     }

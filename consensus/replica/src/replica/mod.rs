@@ -223,6 +223,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     pub fn is_saturated(&self) -> bool {
         let queued = self.prefetch.as_ref().map_or(0, |prefetch| prefetch.queued_bytes);
         self.unsynced.bytes() + queued > self.limits.unsynced_bytes_max && !Mutant::QueuesForTheDisk.is_on()
+            || self.unsynced.is_overflowing
             || self.prefetch.as_ref().is_some_and(|prefetch| prefetch.is_overdue)
     }
 

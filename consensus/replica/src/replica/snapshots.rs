@@ -14,7 +14,7 @@ use crate::incoming::{ChunkAction, Incoming};
 use crate::mutants::Mutant;
 use crate::retention::LaggingPeers;
 use crate::transfer::{Transfers, WINDOW_CHUNKS};
-use crate::world::{Io, Packet, Piece, TransferId, World};
+use crate::world::{Chunk, Io, Packet, Piece, TransferId, World};
 
 /// The delay before a failed snapshot is tried again: short enough to use freed disk space soon, long enough
 /// not to burden a full disk.
@@ -117,7 +117,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                 self.snapshots.packets.push((from, Packet::Rejected { transfer: chunk.transfer }));
             }
             // The disk is far behind: the sender tries again.
-            Packet::Chunk(_) if self.snapshots.unstaged as u64 >= 2 * WINDOW_CHUNKS => {}
+            Packet::Chunk(Chunk { transfer, .. }) if self.snapshots.unstaged as u64 >= 2 * WINDOW_CHUNKS => {
+                let given = self.snapshots.incoming.given(from, transfer);
+                self.snapshots.packets.extend(given.map(|upto| (from, Packet::Held { transfer, upto })));
+            }
             Packet::Chunk(chunk) => {
                 let transfer = chunk.transfer;
                 let is_leader = || P::PEERS_ARE_HONEST && self.protocol.status().leader == Some(from);
@@ -134,6 +137,16 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             Packet::Rejected { transfer } => self.snapshots.transfers.on_rejected(now, from, transfer),
             Packet::Protocol(_) | Packet::Repair(_) => {}
         }
+    }
+
+    /// Names the peers that know compressed chunks.
+    pub fn compress_for(&mut self, peers: impl Iterator<Item = NodeId>) {
+        self.snapshots.transfers.compressed_for = peers.collect();
+    }
+
+    /// Sets how much room the machine's own files have: see [`Replica::is_saturated`].
+    pub fn set_room(&mut self, room: synod_core::space::Room) {
+        self.unsynced.is_overflowing = room == synod_core::space::Room::Overflowing;
     }
 
     /// Tells the protocol which entries the receivers of snapshots still need.

@@ -118,7 +118,7 @@ fn snapshot_of(peer: u64, at: u64, transfer: u64) -> (NodeId, Packet<<Causal as 
     let data = Bytes::from_static(b"+");
     let end =
         Some((crc32c::crc32c(&data), Message::State { vector, clock: 1, members: Membership::default() }));
-    let chunk = Chunk { transfer, at: Index(at), total: 1, offset: 0, data, end };
+    let chunk = Chunk { transfer, at: Index(at), total: 1, offset: 0, data, compressed: None, end };
     (NodeId(peer), Packet::Chunk(chunk))
 }
 

@@ -34,6 +34,9 @@ impl<F: Family, S: Subject> World<F, S> {
             let own = node.clock.shows(now);
             let Some(running) = &mut node.running else { return };
             running.member.set_sync_time(if node.slow_until > now { node.slow } else { Duration::ZERO });
+            if !expects_nothing {
+                crate::machine::Auditable::tend_volume(&mut running.member.machine_mut().inner);
+            }
             let is_removed = match running.member.flush(own) {
                 Ok(()) => false,
                 Err(Stop::Removed) => true,
@@ -286,7 +289,9 @@ impl<F: Family, S: Subject> World<F, S> {
         let queued_max = self.plan.unsynced_bytes_max / WRITE_BYTES_MIN + QUEUE_SLACK;
         if let Some(running) = &mut self.node(id).running {
             running.storage.log.queue(&mut effects.log);
-            running.storage.snapshot_jobs.extend(effects.snapshots.drain(..));
+            running
+                .storage
+                .queue_snapshots(&mut effects.snapshots, &running.member.replica().machine().inner);
             if let Some((at, written)) = effects.applied.take() {
                 running.storage.note_applied(at, written);
             }

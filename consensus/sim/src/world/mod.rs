@@ -32,6 +32,7 @@ mod requests;
 mod sending;
 
 mod showing;
+mod space_trials;
 mod stills;
 mod storage;
 mod trials;

@@ -195,6 +195,7 @@ impl<F: Family, S: Subject> World<F, S> {
             | Fault::Jump { target, .. }
             | Fault::SlowDisk { target, .. }
             | Fault::StuckDisk { target, .. }
+            | Fault::NearlyFull { target, .. }
             | Fault::FullDisk { target, .. }
             | Fault::DiskError { target, .. }
             | Fault::Harm { target, .. } => {
@@ -282,6 +283,19 @@ impl<F: Family, S: Subject> World<F, S> {
                 });
                 let node = self.node(id);
                 node.disk.set_capacity(node.disk.used());
+                self.later(lasts, Heal::Room(id));
+            }
+            Fault::NearlyFull { lasts, free, is_log_apart, .. } => {
+                self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
+                    let volume = if is_log_apart { "data volume" } else { "disk" };
+                    format!("its {volume} has {free} free bytes for {lasts:?}")
+                });
+                let disk = &self.node(id).disk;
+                if is_log_apart {
+                    disk.limit_data_volume(free)
+                } else {
+                    disk.set_capacity(disk.used() + free)
+                }
                 self.later(lasts, Heal::Room(id));
             }
             Fault::DiskError { trap, down, .. } => {

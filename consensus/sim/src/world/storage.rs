@@ -15,14 +15,14 @@ use synod_node::workers::{
 use synod_wal::{Identity, Log, LogError, LogOptions, OnDamage, OutlinedLog, Scrubber, Superseded};
 
 use crate::disk::SimDisk;
-use crate::machine::FrozenAudited;
+use crate::machine::{Auditable, BufferedIntake, FrozenAudited};
 
 /// The log and snapshots of one running replica.
 pub(crate) struct Storage<P: Protocol, Z> {
     pub(crate) log: LogWorker<P::Record>,
     host: SimulatedLogHost,
     snapshots: SnapshotWorker,
-    pub(crate) snapshot_jobs: VecDeque<SnapshotJob<FrozenAudited<Z>>>,
+    snapshot_jobs: VecDeque<SnapshotJob<FrozenAudited<Z>>>,
     snapshot_busy: bool,
     /// The log's next sequence number when it was opened.
     pub(crate) sequence: u64,
@@ -197,6 +197,21 @@ impl<P: Protocol, Z: synod_core::Frozen> Storage<P, Z> {
     /// Whether the log's worker has no job.
     pub(crate) fn is_idle(&self) -> bool {
         self.log.is_idle()
+    }
+
+    /// Queues all of `jobs`.
+    pub(crate) fn queue_snapshots(
+        &mut self,
+        jobs: &mut Vec<SnapshotJob<FrozenAudited<Z>>>,
+        machine: &impl Auditable,
+    ) {
+        self.snapshot_jobs.extend(jobs.drain(..).map(|job| match (job, machine.converter()) {
+            (SnapshotJob::Stage(piece), Some(convert)) if piece.offset == 0 => {
+                let intake = BufferedIntake { at: piece.at, bytes: Vec::new(), convert };
+                SnapshotJob::Convert(piece, Box::new(intake))
+            }
+            (job, _) => job,
+        }));
     }
 
     /// Starts the next snapshot job; false if there is none, or the worker is not free.

@@ -38,6 +38,8 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         if self.plan.faults.has(FaultKind::Bandwidth) && F::Protocol::losses_max(voters.len()) > 0 {
             self.catch_up_under_load();
+        } else if self.plan.faults.has(FaultKind::NearlyFull) {
+            self.run_space_trials();
         }
     }
 

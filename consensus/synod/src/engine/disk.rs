@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 use synod_core::{Frozen, Index, Lsn, Wire};
 use synod_net::{Histogram, priority};
 use synod_node::DiskEvent;
-use synod_node::workers::{LogHost, LogJob, LogProgress, LogWorker, SnapshotJob, SnapshotWorker, Step};
+use synod_node::workers::{
+    Intake, LogHost, LogJob, LogProgress, LogWorker, SnapshotJob, SnapshotWorker, Step,
+};
 use synod_replica::Piece;
 use synod_wal::{LogError, OutlinedLog, Superseded};
 
@@ -131,6 +133,11 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
     /// Writes a chunk of a peer's snapshot; `Staged`, `Installed` or `StageFailed` follows.
     pub(crate) fn stage(&self, piece: Piece) {
         self.snapshots.push(BackgroundJob::Snapshot(SnapshotJob::Stage(piece)));
+    }
+
+    /// As [`DiskThreads::stage`], for the first chunk of a snapshot that goes to `intake`.
+    pub(crate) fn convert(&self, piece: Piece, intake: Box<dyn Intake>) {
+        self.snapshots.push(BackgroundJob::Snapshot(SnapshotJob::Convert(piece, intake)));
     }
 
     /// Runs `work` on the snapshot thread, in order.

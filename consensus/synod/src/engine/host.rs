@@ -172,13 +172,9 @@ impl<P: Protocol, S: Service> Io<P, S::Machine> for EngineHost<P, S> {
     }
 
     fn stage(&mut self, piece: Piece) {
-        if let Some(job) = self.service.arriving(&piece) {
-            self.disk.in_background(move || {
-                if let Err(error) = job() {
-                    tracing::warn!(%error, "cannot prepare a peer's snapshot");
-                }
-            });
+        match (piece.offset == 0).then(|| self.service.intake(piece.at, piece.total)).flatten() {
+            Some(intake) => self.disk.convert(piece, intake),
+            None => self.disk.stage(piece),
         }
-        self.disk.stage(piece);
     }
 }

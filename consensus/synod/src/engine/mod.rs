@@ -24,6 +24,7 @@ use std::time::Duration;
 pub use synod_core::{Frozen, LeaseKeeper, Machine, Managed, Merging, ReadJob, Tuning};
 use synod_core::{Index, Protocol, Recovered, Time, WireError};
 use synod_net::{FRAME_BYTES_MAX, Identity, PageFuture, PeerListener};
+pub use synod_node::workers::{FileGuard, Intake};
 pub use synod_node::{
     Application, Detection, Edit, Failure, Guard, KnownPeers, MemberChange, MemberReply, MemberRequest,
     NodeStatus, Place, Settings, Stop,
@@ -69,8 +70,8 @@ pub trait Service: Send + 'static {
     /// The job that stores `peers` for the next start, unless they are stored already.
     fn save_peers(&mut self, peers: &KnownPeers) -> Option<Job>;
 
-    /// A job for a piece of a peer's snapshot, which runs before the piece is saved and holds the transfer back meanwhile.
-    fn arriving(&mut self, _piece: &synod_replica::Piece) -> Option<Job> {
+    /// The receiver of a peer's snapshot of this index and size, if it is not to be stored as it was sent.
+    fn intake(&mut self, _at: Index, _bytes: u64) -> Option<Box<dyn Intake>> {
         None
     }
 

@@ -18,6 +18,7 @@ mod content;
 mod damage;
 mod edit;
 mod gate;
+mod volume;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -74,6 +75,8 @@ struct State {
     next_inode: u64,
     /// The capacity in bytes; writes beyond it fail with "no space".
     capacity: u64,
+    /// Whether the log has a volume of its own, without a limit.
+    is_log_apart: bool,
     rng: Rng,
     gate: Gate,
 }
@@ -142,6 +145,7 @@ impl SimDisk {
                 name_changes: Vec::new(),
                 next_inode: 1,
                 capacity: u64::MAX,
+                is_log_apart: false,
                 rng: Rng::new(seed),
                 gate: Gate::default(),
             })),
@@ -229,11 +233,6 @@ impl SimDisk {
     #[must_use]
     pub fn coverage(&self) -> Coverage {
         self.state().gate.coverage.clone()
-    }
-
-    /// Limits the capacity; `u64::MAX` for no limit.
-    pub fn set_capacity(&self, bytes: u64) {
-        self.state().capacity = bytes;
     }
 
     /// The bytes of all files.
@@ -377,11 +376,6 @@ impl State {
         self.files.values().map(|file| file.now.len() as u64).sum()
     }
 
-    /// The used bytes and the capacity. The sum is skipped without a limit.
-    fn room(&self) -> (u64, u64) {
-        if self.capacity == u64::MAX { (0, u64::MAX) } else { (self.used(), self.capacity) }
-    }
-
     /// Drops files that have no name and no open handle.
     fn forget_the_nameless(&mut self) {
         let State { files, names, names_durable, name_changes, .. } = self;
@@ -459,6 +453,10 @@ impl Disk for SimDisk {
         state.gate.leave()
     }
 
+    fn space(&self, name: &str) -> Option<crate::Space> {
+        self.state().space(name)
+    }
+
     fn sync_dir(&self) -> io::Result<()> {
         let mut state = self.state();
         let State { gate, name_changes, names_durable, rng, .. } = &mut *state;
@@ -520,7 +518,7 @@ impl DiskFile for SimFile {
     fn preallocate(&self, length: u64) -> io::Result<()> {
         let mut state = self.disk.state();
         state.gate.pass(Call::Preallocate, &self.name)?;
-        let (used, capacity) = state.room();
+        let (used, capacity) = state.room(&self.name);
         let Some(file) = state.files.get_mut(&self.inode) else { return Ok(()) };
         let length = length as usize;
         if length > file.now.len() {
@@ -555,7 +553,7 @@ impl DiskFile for SimFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.disk.state();
         let passed = state.gate.pass(Call::Write, &self.name);
-        let (used, capacity) = state.room();
+        let (used, capacity) = state.room(&self.name);
         let State { files, rng, gate, .. } = &mut *state;
         let Some(file) = files.get_mut(&self.inode) else { return passed };
         let offset = offset as usize;

@@ -5,6 +5,7 @@ mod partitions;
 mod pbft;
 mod raft;
 mod repair;
+mod space;
 mod sweeps;
 
 use std::time::Duration;

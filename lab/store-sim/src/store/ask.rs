@@ -104,8 +104,9 @@ fn value_name(value: u64) -> Bytes {
     Bytes::from(value.to_string())
 }
 
+/// Padding may follow a space.
 fn number(text: &[u8]) -> Option<u64> {
-    std::str::from_utf8(text).ok()?.parse().ok()
+    std::str::from_utf8(text.split(|byte| *byte == b' ').next()?).ok()?.parse().ok()
 }
 
 /// The number of a store's key.

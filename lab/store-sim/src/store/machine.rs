@@ -12,13 +12,13 @@ use synod_core::{
     Tuning, Vector,
 };
 use synod_kv::op::RangeRequest;
-use synod_kv::snapshot::FrozenStore;
+use synod_kv::snapshot::{FrozenStore, State};
 use synod_kv::values::{Files, Options};
 use synod_kv::{OpError, Store, linked};
 use synod_node::Application;
-use synod_sim::machine::{Auditable, mix};
+use synod_sim::machine::{Auditable, Converter, mix};
 use synod_sim::own_files::{OwnFiles, RepairEffects};
-use synod_sim::subject::{Disk, Start};
+use synod_sim::subject::{Disk, FileUsage, Start};
 
 use super::ask::first_pair;
 use super::repair::RepairHost;
@@ -29,6 +29,8 @@ pub struct SimulatedStore {
     pub(super) store: Store,
     /// Whether it belongs to an older release, which knows neither users nor snapshots with them.
     is_older: bool,
+    /// Until it applies commands, it may be in repair, and nobody knows which files its snapshot names.
+    has_applied: bool,
     /// It changes from start to start, so members read what they would not write.
     storage: Storage,
     repair: RepairHost,
@@ -56,7 +58,13 @@ impl SimulatedStore {
             2 if !start.is_older => Storage::Singly,
             _ => Storage::Memory,
         };
-        SimulatedStore { store, is_older: start.is_older, storage, repair: RepairHost::default() }
+        SimulatedStore {
+            store,
+            is_older: start.is_older,
+            has_applied: false,
+            storage,
+            repair: RepairHost::default(),
+        }
     }
 
     /// Keeps values on this disk, in blocks, runs and files so small that a run has many.
@@ -78,8 +86,20 @@ impl SimulatedStore {
 
     /// Now and then does what a server's threads do for the files. As there, a failure is left for the next attempt.
     fn tend_files(&mut self, at: Index) {
-        let is_due = self.storage == Storage::Singly || at.0.is_multiple_of(4);
-        let Some(files) = self.store.files().filter(|_| is_due).cloned() else { return };
+        if self.storage == Storage::Singly || at.0.is_multiple_of(4) {
+            self.tend_now();
+        }
+    }
+
+    pub(super) fn file_usage(&self) -> Option<FileUsage> {
+        let numbers =
+            self.store.files().filter(|it| it.are_linked() && self.storage != Storage::Memory)?.numbers();
+        Some(FileUsage { stored: numbers.file_bytes, waiting: numbers.unsealed_bytes })
+    }
+
+    fn tend_now(&mut self) {
+        let Some(files) = self.store.files().cloned() else { return };
+        self.has_applied = true;
         let _ = files.seal();
         if let Some(reclaim) = self.store.take_reclaim() {
             self.store.reclaimed(&reclaim.run());
@@ -255,6 +275,22 @@ impl Auditable for SimulatedStore {
             return self.store.contents_digest();
         }
         self.pairs().iter().fold(0, |digest, (key, pair)| mix(mix(digest, *key), pair.value))
+    }
+
+    fn tend_volume(&mut self) {
+        match self.store.files().filter(|files| files.is_limited()) {
+            Some(_) if self.has_applied => self.tend_now(),
+            Some(files) => _ = files.seal(),
+            None => {}
+        }
+    }
+
+    fn converter(&self) -> Option<Converter> {
+        let files = self.store.files().filter(|files| files.are_linked() && !self.is_older)?.clone();
+        Some(Box::new(move |snapshot, out| {
+            State::receive(snapshot, &files)?.save(snapshot.at, out)?;
+            Ok(files.guard(snapshot.at))
+        }))
     }
 
     fn as_merging(&self) -> Option<&dyn Merging<Said, FrozenStore>> {

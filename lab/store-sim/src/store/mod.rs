@@ -14,12 +14,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_core::{CommandId, NodeId, Order, Rng, Time};
 use synod_kv::auth::AuthOp;
-use synod_kv::op::Op;
+use synod_kv::op::{Alarm, AlarmAction, AlarmKind, DeleteRange, Op, Put};
 use synod_sim::family::{Consistency, Family};
 use synod_sim::mutants::Mutant;
 use synod_sim::oracle::Judged;
 use synod_sim::oracle::ledger::Broken;
-use synod_sim::subject::{Disk, Route, Start, Subject, Watchers};
+use synod_sim::subject::{Disk, FileUsage, Route, SpaceCommand, Start, Subject, Watchers};
 use synod_sim::world::PlanOf;
 
 pub use ask::{Answer, Ask, Pair, SCRAP_KEYS, Said, key_name, key_number};
@@ -132,6 +132,29 @@ impl Subject for StoreSubject {
 
     fn new_command(draw: u64) -> Option<Bytes> {
         Some(Op::Auth(AuthOp::RoleAdd { role: format!("r{draw:x}") }).payload())
+    }
+
+    fn file_usage(machine: &SimulatedStore) -> Option<FileUsage> {
+        machine.file_usage()
+    }
+
+    fn space_command(machine: &SimulatedStore, command: SpaceCommand) -> Option<Bytes> {
+        let name = |key| key_name(1_000_000 + key);
+        let op = match command {
+            SpaceCommand::Put(key, length) => {
+                let mut rng = Rng::new(key);
+                let value = (*b"0 ").into_iter().chain((2..length).map(|_| rng.next_u64() as u8)).collect();
+                Op::Put(Put { key: name(key), value, ..Put::default() })
+            }
+            SpaceCommand::Delete(key) => {
+                Op::DeleteRange(DeleteRange { key: name(key), ..DeleteRange::default() })
+            }
+            SpaceCommand::Compact => Op::Compact { revision: machine.store.revision() },
+            SpaceCommand::Disarm(id) => {
+                Op::Alarm(AlarmAction::Deactivate(Alarm { member: id.0, kind: AlarmKind::NoSpace }))
+            }
+        };
+        Some(op.payload())
     }
 
     fn mutants() -> Vec<Mutant> {

@@ -23,6 +23,7 @@
 
 mod marks;
 mod read;
+mod receive;
 pub(crate) mod remains;
 mod stream;
 mod write;

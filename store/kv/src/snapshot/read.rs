@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use synod_core::wire::Reader;
 use synod_core::{Index, SnapshotRef, Wire};
-use synod_values::{Files, Table};
+use synod_values::{Files, Reception, Table};
 
 use super::stream::Source;
 use super::{
@@ -37,13 +37,24 @@ impl State {
     /// # Errors
     /// If it cannot be read, or was not written by a store: every field is checked.
     pub fn read(snapshot: &SnapshotRef, files: Option<&Arc<Files>>) -> io::Result<State> {
+        State::read_with(snapshot, files, None)
+    }
+
+    /// As [`State::read`]; the long values of a peer's snapshot pass through `reception`.
+    pub(super) fn read_with(
+        snapshot: &SnapshotRef,
+        files: Option<&Arc<Files>>,
+        reception: Option<&mut Reception<'_>>,
+    ) -> io::Result<State> {
         if snapshot.bytes < (MAGIC.len() + 1 + CHECKSUM_BYTES) as u64 {
             return Err(bad("too short"));
         }
         let mut from = Source::new(snapshot);
         let (mut format, mut arena, mut sealed) = (from.format()?, Arena::new(files.cloned()), None);
         if format == FORMAT_LINKED {
-            let files = files.ok_or_else(|| bad("its values are in the files of another member"))?;
+            let files = files
+                .filter(|_| reception.is_none())
+                .ok_or_else(|| bad("its values are in the files of another member"))?;
             let (values, last) = Table(from.part("its table")?).open(files)?;
             (format, arena.values, sealed) = (from.format()?, values, Some(last));
         }
@@ -60,7 +71,7 @@ impl State {
             mut leases,
         } = Head::read(&mut from, format)?;
         let mut view = View { arena, revision, compacted, ..View::empty() };
-        let (mut found, sum) = read_records(&mut from, &mut view, sealed)?;
+        let (mut found, sum) = read_records(&mut from, &mut view, sealed, reception)?;
         if Mutant::RevisionOfPairs.is_on() {
             let pairs = view.arena.history(0).filter(|(_, record)| !record.tombstone);
             view.revision = pairs.map(|(_, record)| record.main()).max().unwrap_or(1);
@@ -187,6 +198,7 @@ fn read_records(
     from: &mut Source<'_>,
     view: &mut View,
     sealed: Option<Rev>,
+    mut reception: Option<&mut Reception<'_>>,
 ) -> io::Result<(Vec<SnapshotRecord>, Accounts)> {
     let mut found = Vec::new();
     let mut sum = Accounts::default();
@@ -206,7 +218,13 @@ fn read_records(
         let state = if pair.lease != 0 { LEASED } else { 0 };
         let at = match Some(rev) > sealed {
             true if record.inline().is_none() => return Err(bad("a record without its value")),
-            true if view.arena.values.takes(pair.value.len()) => view.arena.append(rev, false, &pair).0,
+            true if view.arena.values.takes(pair.value.len()) => match &mut reception {
+                Some(reception) => {
+                    reception.push(&mut view.arena.values, rev, pair.value)?;
+                    view.arena.append_stub(rev, &pair)
+                }
+                None => view.arena.append(rev, false, &pair).0,
+            },
             _ => view.arena.append_raw(rev, record.tombstone, raw),
         };
         found.push(SnapshotRecord { at, state });

@@ -32,10 +32,11 @@ impl<'a> Writer<'a> {
         Writer { out, buffer: BytesMut::new(), crc: 0, flushed: 0 }
     }
 
-    /// Writes the rest, and the checksum.
-    pub(super) fn finish(mut self) -> io::Result<()> {
+    /// Writes the rest, and the checksum. Returns the length of the whole, and that checksum.
+    pub(super) fn finish(mut self) -> io::Result<(u64, u32)> {
         self.flush_if(0)?;
-        self.out.write_all(&self.crc.to_le_bytes())
+        self.out.write_all(&self.crc.to_le_bytes())?;
+        Ok((self.flushed + CHECKSUM_BYTES as u64, self.crc))
     }
 
     pub(super) fn offset(&self) -> u64 {

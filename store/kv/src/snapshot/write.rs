@@ -19,17 +19,21 @@ use crate::view::View;
 
 impl Frozen for FrozenStore {
     fn write_to(self, out: &mut dyn io::Write) -> io::Result<()> {
-        self.write(None, out)
+        self.write(None, out).map(drop)
     }
 
     fn save(self, at: Index, out: &mut dyn io::Write) -> io::Result<()> {
-        self.write(self.view.arena.values.table_for(at), out)
+        self.write(self.view.arena.values.table_for(at), out).map(drop)
     }
 }
 
 impl FrozenStore {
-    /// Writes the state: with a table, without the values up to that revision.
-    fn write(&self, linked: Option<(Table, Rev)>, out: &mut dyn io::Write) -> io::Result<()> {
+    /// Writes the state: with a table, without the values up to that revision. Returns length and checksum.
+    pub(super) fn write(
+        &self,
+        linked: Option<(Table, Rev)>,
+        out: &mut dyn io::Write,
+    ) -> io::Result<(u64, u32)> {
         let mut to = Writer::new(out);
         if let Some((table, _)) = &linked {
             to.bytes(MAGIC)?;

@@ -4,10 +4,12 @@
 use std::io;
 use std::sync::Arc;
 
+use synod_core::space::Room;
 use synod_core::{Command, ReadJob, Wire};
-use synod_values::{Files, Reclaimed, Rewritten, Values};
+use synod_values::{Files, Pace, Reclaimed, Remainder, Rewritten, Values};
 
 use super::Store;
+use crate::mutants::Mutant;
 use crate::op::Op;
 use crate::operands::Operands;
 use crate::prefetched::Prefetched;
@@ -16,6 +18,9 @@ use crate::view::View;
 /// Compactions must have removed this much, and twice what a snapshot writes, before they are a reason for one.
 const STALE_BYTES_MIN: u64 = 32 << 20;
 
+/// Checks for work, of which a server makes two a second, between two failed attempts to reclaim space.
+const RECLAIM_PAUSE_MAX: u32 = 64;
+
 /// What compactions have left to do.
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
@@ -23,17 +28,54 @@ pub(super) struct Upkeep {
     /// The size of the versions that were removed since a snapshot was last asked for.
     pub(super) stale_bytes: u64,
     pub(super) wants_snapshot: bool,
+    pub(super) rounds: Rounds,
+}
+
+/// Decides when reclaiming continues without another compaction.
+#[derive(Debug, Default)]
+pub(super) struct Rounds {
+    remainder: Remainder,
+    pace: Pace,
+    /// The checks to skip after the last failure, and those that were made since.
+    pause: u32,
+    checks: u32,
+    was_short: bool,
+}
+
+impl Rounds {
+    fn is_due(&mut self, files: &Files) -> bool {
+        let is_short = files.space().room > Room::Ample;
+        let has_become_short = !std::mem::replace(&mut self.was_short, is_short) && is_short;
+        self.checks = self.checks.saturating_add(1);
+        match self.remainder {
+            Remainder::None => has_become_short,
+            Remainder::Postponed(bytes) => files.can_rewrite(bytes),
+            Remainder::Failed => self.checks > self.pause,
+        }
+    }
+
+    fn finish(&mut self, remainder: Remainder) {
+        (self.pace, self.pause) = match remainder {
+            Remainder::None => (Pace::AsRoomAllows, 0),
+            Remainder::Postponed(_) => (self.pace, 0),
+            Remainder::Failed => (Pace::OneFile, (self.pause * 2).clamp(1, RECLAIM_PAUSE_MAX)),
+        };
+        (self.remainder, self.checks) = (remainder, 0);
+    }
 }
 
 /// The work of freeing the files' space after a compaction, for another thread.
 #[derive(Debug)]
-pub struct Reclaim(View);
+pub struct Reclaim(View, Pace);
 
 impl Reclaim {
     /// Rewrites the files that hold mostly compacted values, for [`Store::reclaimed`]. Waits for the disk.
     #[must_use]
     pub fn run(self) -> Reclaimed {
-        self.0.arena.values.reclaim(|| self.0.stubs().map(|(_, record)| (record.rev(), record.value_len())))
+        self.0
+            .arena
+            .values
+            .reclaim(self.1, || self.0.stubs().map(|(_, record)| (record.rev(), record.value_len())))
     }
 }
 
@@ -75,16 +117,23 @@ impl Store {
         self.prefetched.as_ref().and_then(|values| values.get()).unwrap_or(Prefetched::NONE)
     }
 
-    /// The work that a compaction has left, once its versions are out of memory.
+    /// The work that a compaction has left, once its versions are out of memory. Call it regularly: the work may take
+    /// several rounds.
     pub fn take_reclaim(&mut self) -> Option<Reclaim> {
+        let arena = &self.mvcc.view.arena;
+        if let Some(files) = arena.values.files() {
+            files.expect_snapshots_of(arena.bytes_held() as u64);
+            self.upkeep.is_reclaim_due |= self.upkeep.rounds.is_due(files) && !Mutant::ReclaimsOnce.is_on();
+        }
         let is_due = !self.is_scrubbing() && std::mem::take(&mut self.upkeep.is_reclaim_due);
-        is_due.then(|| Reclaim(self.mvcc.view.clone()))
+        is_due.then(|| Reclaim(self.mvcc.view.clone(), self.upkeep.rounds.pace))
     }
 
     /// Takes the result of that work.
     pub fn reclaimed(&mut self, reclaimed: &Reclaimed) {
         let arena = &mut self.mvcc.view.arena;
         arena.values.replace(reclaimed);
+        self.upkeep.rounds.finish(reclaimed.remainder);
         let is_linked = arena.values.files().is_some_and(|files| files.are_linked());
         let written = arena.bytes_held() as u64 + if is_linked { 0 } else { arena.values.bytes() };
         if self.upkeep.stale_bytes >= STALE_BYTES_MIN.max(2 * written) {

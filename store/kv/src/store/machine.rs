@@ -148,7 +148,8 @@ impl Store {
         self.clients = state.clients;
         self.set_auth(state.auth);
         self.scrub = Scrub::default();
-        self.upkeep = Upkeep { is_reclaim_due: true, stale_bytes: 0, wants_snapshot: state.can_be_linked };
+        self.upkeep =
+            Upkeep { is_reclaim_due: true, wants_snapshot: state.can_be_linked, ..Upkeep::default() };
         self.deferred.abandon();
         self.frozen = Weak::new();
         // A leader never restores another replica's snapshot. If this replica leads after all, it is promoted

@@ -4,10 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{LeaseKeeper, Level, Managed, MemberAttributes, NodeCommand, NodeId, Renewal, Time, Vector};
+use synod_core::space::{Room, SpaceAlarm, SpaceStatus};
+use synod_core::{
+    LeaseKeeper, Level, Managed, MemberAttributes, NodeCommand, NodeId, Renewal, Time, Vector, Wire,
+};
 
 use super::Store;
-use crate::op::{AlarmAction, AlarmKind, Op};
+use crate::mutants::Mutant;
+use crate::op::{Alarm, AlarmAction, AlarmKind, ClientRequest, Op};
+
+/// A write that may use the reserve of a nearly full volume, as the quota counts it. Kubernetes needs one to compact.
+const RESERVE_WRITE_BYTES_MAX: u64 = 512;
 
 impl Managed for Store {
     fn member_table(&self) -> &BTreeMap<u64, MemberAttributes> {
@@ -45,6 +52,39 @@ impl Managed for Store {
             self.lessor.assume_renewed(now);
         }
         self.catch_up(budget) | self.scrub(budget.div_ceil(4))
+    }
+
+    fn space(&self) -> SpaceStatus {
+        let status = self.files().map(|files| files.space()).unwrap_or_default();
+        match Mutant::IgnoresFullVolume.is_on() {
+            true => SpaceStatus { room: Room::Ample, needs_alarm: false, ..status },
+            false => status,
+        }
+    }
+
+    fn fits(payload: &Bytes, room: Room) -> bool {
+        let cost = Op::decode_all(payload.clone()).map_or(0, |op| match op {
+            Op::Once(once) => match &once.request {
+                ClientRequest::Op(op) => op.cost(),
+                ClientRequest::Lease(_) | ClientRequest::Leases => 0,
+            },
+            op => op.cost(),
+        });
+        match room {
+            Room::Ample => true,
+            Room::Reserve => cost <= RESERVE_WRITE_BYTES_MAX,
+            Room::Full | Room::Overflowing => cost == 0,
+        }
+    }
+
+    fn space_alarm_command(&self, member: NodeId, wanted: SpaceAlarm) -> Option<Bytes> {
+        let alarm = Alarm { member: member.0, kind: AlarmKind::NoSpace };
+        let action = match (wanted, self.alarms.contains(&alarm)) {
+            (SpaceAlarm::Raised, false) if self.convergent.is_none() => AlarmAction::Activate(alarm),
+            (SpaceAlarm::Cleared, true) => AlarmAction::Deactivate(alarm),
+            _ => return None,
+        };
+        Some(self.by_member(Op::Alarm(action)).payload())
     }
 
     fn applied_vector(&self) -> Option<&Vector> {

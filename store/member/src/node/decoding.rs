@@ -9,74 +9,113 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use synod::engine::Job;
+use synod::engine::{FileGuard, Intake};
 use synod_core::{Index, SnapshotRef, SnapshotSource};
 use synod_kv::snapshot::State;
 use synod_kv::values::Files;
-use synod_replica::Piece;
 
 /// Pieces of a peer's snapshot that wait for its decoder; with more, the transfer waits.
 const PIECES_MAX: usize = 8;
 /// After this time without a piece of a peer's snapshot, its decoder ends.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
-/// The snapshot that is being decoded, if any; clones share it.
-#[derive(Clone, Default)]
-pub(crate) struct Decoding(Arc<Mutex<Option<Decoder>>>);
+type Decoder = JoinHandle<io::Result<State>>;
 
-struct Decoder {
-    at: Index,
-    thread: JoinHandle<io::Result<State>>,
-    /// Where the next piece goes, until the last one has come.
-    pieces: Option<SyncSender<Bytes>>,
+fn spawn(decode: impl FnOnce() -> io::Result<State> + Send + 'static) -> io::Result<Decoder> {
+    std::thread::Builder::new().name("decode".to_owned()).spawn(decode)
+}
+
+fn join(decoder: Decoder) -> io::Result<State> {
+    decoder.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// The snapshot that will probably be restored next, if any; clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Decoding(Arc<Mutex<Option<(Index, NextState)>>>);
+
+enum NextState {
+    InProgress(Decoder),
+    Ready(State),
 }
 
 impl Decoding {
-    /// Starts to decode a saved snapshot that will probably be restored soon.
+    /// Starts to decode a saved snapshot.
     pub(crate) fn begin(&self, snapshot: SnapshotRef, files: Option<Arc<Files>>) {
-        self.start(snapshot, files, None);
-    }
-
-    fn start(&self, snapshot: SnapshotRef, files: Option<Arc<Files>>, pieces: Option<SyncSender<Bytes>>) {
-        let (at, thread) = (snapshot.at, std::thread::Builder::new().name("decode".to_owned()));
+        let at = snapshot.at;
         // If no thread can be started, it is decoded on demand.
-        let thread = thread.spawn(move || State::read(&snapshot, files.as_ref())).ok();
-        *self.0.lock() = thread.map(|thread| Decoder { at, thread, pieces });
-    }
-
-    /// The job that passes a piece of a peer's snapshot to the decoder; the first piece starts one.
-    pub(crate) fn feed(&self, piece: &Piece, files: Option<&Arc<Files>>) -> Option<Job> {
-        if piece.offset == 0 {
-            let (sender, pieces) = sync_channel(PIECES_MAX);
-            let source = Arc::new(PieceReader(Mutex::new((pieces, Bytes::new()))));
-            self.start(
-                SnapshotRef { at: piece.at, bytes: piece.total, source },
-                files.cloned(),
-                Some(sender),
-            );
-        }
-        let mut decoder = self.0.lock();
-        let pieces = &mut decoder.as_mut()?.pieces;
-        let (sender, data) =
-            (if piece.sum.is_some() { pieces.take() } else { pieces.clone() }?, piece.data.clone());
-        Some(Box::new(move || {
-            // A decoder that has failed needs no more; the saved file is decoded then, and gives the error.
-            let _ = sender.send(data);
-            Ok(())
-        }))
+        let decoder = spawn(move || State::read(&snapshot, files.as_ref())).ok();
+        *self.0.lock() = decoder.map(|decoder| (at, NextState::InProgress(decoder)));
     }
 
     /// The state of this snapshot, if it is the one that was decoded.
     pub(crate) fn take(&self, snapshot: &SnapshotRef) -> Option<State> {
-        let decoder =
-            self.0.lock().take_if(|decoder| decoder.at == snapshot.at && decoder.pieces.is_none())?;
-        let state = decoder.thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        state.ok().filter(|state| state.is_of(snapshot))
+        let (_, next) = self.0.lock().take_if(|(at, _)| *at == snapshot.at)?;
+        let state = match next {
+            NextState::InProgress(decoder) => join(decoder).ok()?,
+            NextState::Ready(state) => state,
+        };
+        state.is_of(snapshot).then_some(state)
     }
 
     /// Drops a state that the member has passed without it.
     pub(crate) fn forget_before(&self, applied: Index) {
-        let _freed_without_the_lock = self.0.lock().take_if(|decoder| decoder.at <= applied);
+        let _freed_without_the_lock = self.0.lock().take_if(|(at, _)| *at <= applied);
+    }
+}
+
+/// Passes the pieces of a peer's snapshot to [`State::receive`], on a thread of its own.
+pub(crate) struct PeerSnapshot {
+    at: Index,
+    bytes: u64,
+    files: Arc<Files>,
+    /// Takes the state, if the protocol restores it as it is.
+    decoding: Option<Decoding>,
+    running: Option<(SyncSender<Bytes>, Decoder)>,
+}
+
+impl PeerSnapshot {
+    pub(crate) fn new(at: Index, bytes: u64, files: Arc<Files>, decoding: Option<Decoding>) -> PeerSnapshot {
+        PeerSnapshot { at, bytes, files, decoding, running: None }
+    }
+
+    /// Ends the input, and waits for the decoder.
+    fn end(&mut self) -> io::Result<State> {
+        let (pieces, decoder) = self.running.take().ok_or(io::ErrorKind::UnexpectedEof)?;
+        drop(pieces);
+        join(decoder)
+    }
+}
+
+impl Intake for PeerSnapshot {
+    fn append(&mut self, data: Bytes) -> io::Result<()> {
+        let (pieces, _) = match &mut self.running {
+            Some(running) => running,
+            // Not earlier: the decoder of the previous transfer has ended only now.
+            none => {
+                self.decoding.iter().for_each(|decoding| decoding.forget_before(self.at));
+                let ((sender, pieces), files) = (sync_channel(PIECES_MAX), self.files.clone());
+                let source = Arc::new(PieceReader(Mutex::new((pieces, Bytes::new()))));
+                let snapshot = SnapshotRef { at: self.at, bytes: self.bytes, source };
+                none.insert((sender, spawn(move || State::receive(&snapshot, &files))?))
+            }
+        };
+        pieces.send(data).or_else(|_| self.end().and(Err(io::ErrorKind::InvalidData.into())))
+    }
+
+    fn finish(mut self: Box<Self>, out: &mut dyn io::Write) -> io::Result<FileGuard> {
+        let mut state = self.end()?;
+        state.save(self.at, out)?;
+        if let Some(decoding) = &self.decoding {
+            let _freed_without_the_lock = decoding.0.lock().replace((self.at, NextState::Ready(state)));
+        }
+        Ok(self.files.guard(self.at))
+    }
+}
+
+impl Drop for PeerSnapshot {
+    fn drop(&mut self) {
+        // The decoder deletes the files of an incomplete state.
+        let _ = self.end();
     }
 }
 

@@ -5,16 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use synod::engine::{Job, KnownPeers, Service};
-use synod_core::{NodeId, Time};
+use synod::engine::{Intake, Job, KnownPeers, Service};
+use synod_core::{Index, NodeId, Time};
 use synod_front::backend::Waiter;
 use synod_front::background;
 use synod_front::outcome::Outcome;
 use synod_net::Address;
-use synod_replica::Piece;
 use tokio::sync::mpsc;
 
-use super::decoding::Decoding;
+use super::decoding::{Decoding, PeerSnapshot};
 use super::machine::SharedMachine;
 use super::shared::Shared;
 use crate::identity_file::Membership;
@@ -27,7 +26,7 @@ pub(crate) struct StoreService {
     membership: Membership,
     /// The earliest time for the next wake-up of watch streams.
     wake_at: Time,
-    /// Set if peers' snapshots are decoded while they arrive.
+    /// Set if peers' snapshots are restored as they are.
     decoding: Option<Decoding>,
     /// Takes peers' messages about damaged values.
     repairs: mpsc::Sender<(NodeId, Bytes)>,
@@ -91,8 +90,9 @@ impl Service for StoreService {
         let _ = self.repairs.try_send((from, message));
     }
 
-    fn arriving(&mut self, piece: &Piece) -> Option<Job> {
-        self.decoding.as_ref()?.feed(piece, self.shared.store.read().files())
+    fn intake(&mut self, at: Index, bytes: u64) -> Option<Box<dyn Intake>> {
+        let files = self.shared.store.read().files().filter(|files| files.are_linked())?.clone();
+        Some(Box::new(PeerSnapshot::new(at, bytes, files, self.decoding.clone())))
     }
 
     /// Wakes the watch streams with events. After many of them, commands are processed first, so that their events

@@ -45,6 +45,7 @@ pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decodin
     if !node.opened().await {
         return;
     }
+    let mut space = files.space();
     loop {
         tokio::time::sleep(EVERY).await;
         let reclaim = node.store().write().take_reclaim();
@@ -57,17 +58,21 @@ pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decodin
             // The store may want a snapshot now.
             node.nudge();
         }
-        let (files, decoding, applied) = (files.clone(), decoding.clone(), Index(node.status().applied));
+        let (swept, decoding, applied) = (files.clone(), decoding.clone(), Index(node.status().applied));
         let may_sweep = node.store().read().may_sweep();
         let sweeping = run_long(move || {
             decoding.forget_before(applied);
             if reclaimed.map(drop).is_some() {
                 memory::give_back();
             }
-            if may_sweep { files.sweep() } else { Ok(0) }
+            swept.refresh_space();
+            if may_sweep { swept.sweep() } else { Ok(0) }
         });
         if let Ok(Err(error)) = sweeping.await {
             tracing::warn!(%error, "cannot delete old files of values; they remain until the next start");
+        }
+        if std::mem::replace(&mut space, files.space()) != space {
+            node.nudge();
         }
     }
 }

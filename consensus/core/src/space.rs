@@ -1,0 +1,37 @@
+//! What a state machine with files of its own reports about their volume.
+
+/// How much room the files have, from most to least.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Room {
+    /// Enough.
+    #[default]
+    Ample,
+    /// Only the reserve that reclaiming and a snapshot need.
+    Reserve,
+    /// Data waits in memory, or soon will.
+    Full,
+    /// So much data waits in memory that the member must accept no more from its peers.
+    Overflowing,
+}
+
+/// The state of that volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SpaceStatus {
+    /// How much room is left.
+    pub room: Room,
+    /// Whether all members should refuse writes: room is short, and the log, on another volume, would accept more.
+    pub needs_alarm: bool,
+    /// Whether a snapshot would free space that is needed.
+    pub needs_snapshot: bool,
+    /// Counts the deleted files, which shows whether snapshots help.
+    pub files_deleted: u64,
+}
+
+/// The state of a member's alarm for lack of space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SpaceAlarm {
+    /// All members refuse writes that need space.
+    Raised,
+    /// They do not.
+    Cleared,
+}

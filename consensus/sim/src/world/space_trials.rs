@@ -1,0 +1,141 @@
+//! Trials of a member whose data volume is nearly full, in a cluster that has recovered from all other faults.
+//!
+//! It catches up with room for little more than what it has missed; a compaction frees space although only a part of the
+//! kept values can be rewritten at a time; further writes do not fill its memory; and it continues when there is room.
+
+use std::ops::Range;
+
+use synod_core::{Described as _, NodeId};
+
+use super::{LIVENESS_ELECTIONS_MAX, World};
+use crate::family::Family;
+use crate::subject::{FileUsage, SpaceCommand, Subject};
+use crate::trace::TraceKind;
+
+const VALUE_BYTES: u64 = 400;
+const KEYS: u64 = 120;
+/// What a key takes in a snapshot, generously.
+const KEY_BYTES: u64 = 64;
+
+impl<F: Family, S: Subject> World<F, S> {
+    /// Returns `None` at the first trial that fails, or that this run does not suit.
+    pub(super) fn run_space_trials(&mut self) -> Option<()> {
+        let (mut voters, leader) = (self.voters(), self.leader());
+        voters.sort_by_key(|id| Some(*id) == leader);
+        // Damaged files are kept.
+        let is_intact = |id: &NodeId| !self.nodes[id.0 as usize - 1].harmed;
+        let member = voters.iter().copied().filter(is_intact).find(|id| self.usage(*id).is_some())?;
+        let writer = *voters.last()?;
+        // A member that has restarted since it raised its alarm leaves it to the operator.
+        for id in (1..=self.nodes.len() as u64).map(NodeId) {
+            self.order(writer, SpaceCommand::Disarm(id))?;
+        }
+        self.order(writer, SpaceCommand::Compact)?;
+        self.fill(writer, 0..KEYS)?;
+        self.reclaim_with_little_room(member, writer)?;
+        self.overfill(member, writer)?;
+        (member != writer && F::Protocol::losses_max(voters.len()) > 0).then_some(())?;
+        self.catch_up_with_little_room(member, writer)
+    }
+
+    fn reclaim_with_little_room(&mut self, member: NodeId, writer: NodeId) -> Option<()> {
+        // From now on, only another snapshot frees a file.
+        self.with(member, |member, _| member.rewrite_files());
+        self.run_for(self.plan.election * 2);
+        let before = self.usage(member).filter(|it| it.stored >= KEYS * VALUE_BYTES)?.stored;
+        self.crowd(member, 4 * VALUE_BYTES)?;
+        for key in (0..KEYS).filter(|key| key % 3 > 0) {
+            self.order(writer, SpaceCommand::Delete(key))?;
+        }
+        self.order(writer, SpaceCommand::Compact)?;
+        let wanted = before - KEYS * VALUE_BYTES * 2 / 5;
+        self.expect_soon(member, "a compaction frees space", |world| {
+            Some(world.usage(member)?.stored <= wanted)
+        })
+    }
+
+    fn overfill(&mut self, member: NodeId, writer: NodeId) -> Option<()> {
+        self.crowd(member, 0)?;
+        self.fill(writer, KEYS..2 * KEYS)?;
+        let FileUsage { stored, waiting } = self.usage(member)?;
+        if waiting > KEYS * VALUE_BYTES / 4 {
+            self.broken((
+                "memory is bounded",
+                format!("{member:?} holds {waiting} bytes for its full volume"),
+            ));
+            return None;
+        }
+        self.node(member).disk.set_capacity(u64::MAX);
+        self.expect_soon(member, "writes continue when there is room", |world| {
+            world.fill(writer, KEYS..KEYS + 8)?;
+            Some(world.usage(member)?.stored > stored + waiting + 8 * VALUE_BYTES)
+        })
+    }
+
+    fn catch_up_with_little_room(&mut self, member: NodeId, writer: NodeId) -> Option<()> {
+        self.fill(writer, 0..KEYS)?;
+        self.with(member, |member, _| member.rewrite_files());
+        self.run_for(self.plan.election * 2);
+        self.take_down(member);
+        self.run_for(self.plan.election * 4);
+        self.fill(writer, 0..KEYS / 4)?;
+        self.bring_up(member);
+        self.usage(member)?;
+        self.crowd(member, KEYS / 2 * (VALUE_BYTES + KEY_BYTES))?;
+        let decided = self.ledger.len() as u64;
+        self.expect_soon(member, "a lagging member fits on its volume", |world| {
+            world.submit(writer);
+            Some(world.stands_behind(member)? >= decided)
+        })
+    }
+
+    fn usage(&self, id: NodeId) -> Option<FileUsage> {
+        S::file_usage(&self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().inner)
+    }
+
+    /// Leaves room for a snapshot, and for so many bytes more.
+    fn crowd(&mut self, id: NodeId, bytes: u64) -> Option<()> {
+        let free = self.node(id).running.as_ref()?.replica().snapshot()?.bytes * 5 / 4 + bytes;
+        self.node(id).disk.limit_data_volume(free);
+        self.recorder
+            .note(self.now, Some(id), || TraceKind::Fault(format!("its data volume has {free} free bytes")));
+        Some(())
+    }
+
+    fn fill(&mut self, writer: NodeId, mut keys: Range<u64>) -> Option<()> {
+        keys.try_for_each(|key| self.order(writer, SpaceCommand::Put(key, VALUE_BYTES)))
+    }
+
+    /// Proposes a command, and waits for its outcome.
+    fn order(&mut self, writer: NodeId, command: SpaceCommand) -> Option<()> {
+        let payload =
+            S::space_command(&self.node(writer).running.as_ref()?.replica().machine().inner, command)?;
+        self.propose(writer, payload, None);
+        for _ in 0..100 {
+            self.run_for(self.plan.election / 50);
+            if self.node(writer).running.as_ref()?.member.is_idle() {
+                return self.violation.is_none().then_some(());
+            }
+        }
+        None
+    }
+
+    fn expect_soon(
+        &mut self,
+        id: NodeId,
+        property: &'static str,
+        holds: impl Fn(&mut Self) -> Option<bool>,
+    ) -> Option<()> {
+        for _ in 0..2 * LIVENESS_ELECTIONS_MAX {
+            self.run_for(self.plan.election);
+            (self.violation.is_none() && self.voters().contains(&id)).then_some(())?;
+            // A server looks after its files by the clock.
+            self.flush(id);
+            if holds(self)? {
+                return Some(());
+            }
+        }
+        self.broken((property, format!("{id:?} is left with {:?}", self.usage(id)?)));
+        None
+    }
+}
