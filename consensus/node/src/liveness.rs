@@ -121,7 +121,9 @@ impl Liveness {
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Tells the node how long its disk takes for a sync at present.
     pub fn set_sync_time(&mut self, sync_time: Duration) {
-        self.liveness.sync_time = sync_time;
+        // A full disk counts as a slow one, so that leadership moves away from it.
+        self.liveness.sync_time =
+            if self.seen.is_log_full { self.settings.election_timeout } else { sync_time };
     }
 
     /// The silence after which this member suspects its leader.

@@ -379,6 +379,7 @@ impl Files {
         let log_bytes = self.crowding_log_bytes()?;
         let mut volume = self.volume.lock();
         volume.stale_bytes = stale + log_bytes;
+        volume.borrowed_bytes = volume.borrowed_bytes.min(stale);
         volume.files_deleted += deleted as u64;
         Ok(deleted)
     }

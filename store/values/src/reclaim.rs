@@ -159,6 +159,7 @@ impl Files {
             }
         }
         assert!(bytes <= volume.rewritable_bytes(), "a round fits on the volume");
+        self.volume.lock().borrowed_bytes += bytes;
         (chosen, left.into_iter().min().map_or(Remainder::None, Remainder::Postponed))
     }
 

@@ -22,6 +22,8 @@ pub(crate) struct Volume {
     snapshot_bytes: u64,
     /// The size of the files that a snapshot would free.
     pub(crate) stale_bytes: u64,
+    /// What reclaiming has written and will soon get back, which is no reason to refuse writes.
+    pub(crate) borrowed_bytes: u64,
     pub(crate) files_deleted: u64,
     /// Whether the last reclaiming has left segments for later.
     pub(crate) is_reclaiming: bool,
@@ -73,7 +75,11 @@ impl Files {
             Some(kind) if synod_wal::is_full(&kind.into()) => Room::Full,
             _ if free < volume.floor(&self.options) => Room::Full,
             // The margin keeps a small file from switching writes on and off.
-            _ if free < reserve || volume.room > Room::Ample && free < reserve + reserve / 8 => Room::Reserve,
+            _ if free.saturating_add(volume.borrowed_bytes) < reserve
+                || volume.room > Room::Ample && free < reserve + reserve / 8 =>
+            {
+                Room::Reserve
+            }
             _ => Room::Ample,
         };
         *volume
