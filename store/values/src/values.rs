@@ -93,6 +93,12 @@ impl Values {
         self.runs_bytes + self.open.bytes as u64
     }
 
+    /// The size of the run that is being filled, whose values a snapshot holds itself.
+    #[must_use]
+    pub fn open_bytes(&self) -> usize {
+        self.open.bytes
+    }
+
     /// Appends a value that it [takes](Values::takes); revisions must ascend. Waits for the disk only if sealing has
     /// fallen behind by [`Options::unsealed_bytes_max`].
     pub fn push(&mut self, rev: Rev, value: &[u8]) {

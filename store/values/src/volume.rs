@@ -18,7 +18,7 @@ pub(crate) struct Volume {
     pub(crate) room: Room,
     /// Why the last attempt to seal has failed, if it has.
     pub(crate) failure: Option<io::ErrorKind>,
-    /// About what a snapshot writes, without long values.
+    /// About what a snapshot writes, without sealed values.
     snapshot_bytes: u64,
     /// The size of the files that a snapshot would free.
     pub(crate) stale_bytes: u64,
@@ -100,7 +100,7 @@ impl Files {
         Ok(if bytes > volume.free().max(2 * volume.snapshot_bytes) { bytes } else { 0 })
     }
 
-    /// Sets about how much a snapshot writes besides long values, which the reserve must hold.
+    /// Sets about how much a snapshot writes besides sealed values, which the reserve must hold.
     pub fn expect_snapshots_of(&self, bytes: u64) {
         self.volume.lock().snapshot_bytes = bytes;
     }

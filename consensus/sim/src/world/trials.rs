@@ -38,7 +38,9 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         if self.plan.faults.has(FaultKind::Bandwidth) && F::Protocol::losses_max(voters.len()) > 0 {
             self.catch_up_under_load();
-        } else if self.plan.faults.has(FaultKind::NearlyFull) {
+        }
+        // The state machine reserves no room for the ballast of a narrow link's snapshots.
+        if self.plan.faults.has(FaultKind::NearlyFull) && !self.plan.faults.has(FaultKind::Bandwidth) {
             self.run_space_trials();
         }
     }

@@ -122,7 +122,7 @@ impl Store {
     pub fn take_reclaim(&mut self) -> Option<Reclaim> {
         let arena = &self.mvcc.view.arena;
         if let Some(files) = arena.values.files() {
-            files.expect_snapshots_of(arena.bytes_held() as u64);
+            files.expect_snapshots_of((arena.bytes_held() + arena.values.open_bytes()) as u64);
             self.upkeep.is_reclaim_due |= self.upkeep.rounds.is_due(files) && !Mutant::ReclaimsOnce.is_on();
         }
         let is_due = !self.is_scrubbing() && std::mem::take(&mut self.upkeep.is_reclaim_due);
