@@ -54,24 +54,31 @@ crash rounds="50":
     SYNOD_CRASH_ROUNDS={{rounds}} cargo test --release -p synod-cli --test cli crash:: -- --nocapture
 
 # A rolling upgrade under load from each earlier release, with users on where it has them: nothing lost, equal hashes.
-upgrade: (_release "52962e6") (_release "c7cbf02")
-    cargo build --release --package synod-cli --package synod-rig
+upgrade: (_release "52962e6") (_release "c7cbf02") (_release "ebed2391") (_release "ebed2391" "counter" "counter")
+    cargo build --release --package synod-cli --package synod-rig --package counter
     bench/upgrade target/releases/52962e6/bin/synod target/release/synod
     bench/upgrade target/releases/c7cbf02/bin/synod target/release/synod --users
+    bench/upgrade target/releases/ebed2391/bin/synod target/release/synod --users
+    bench/upgrade-library target/releases/ebed2391/bin/counter target/release/counter
+
+# Operator accidents in random combination on real members, 200 rounds: each member serves the cluster's history or refuses.
+accidents *args:
+    cargo build --release --package synod-cli --package synod-rig
+    bench/accidents target/release/synod {{args}}
 
 # A real member loses power while it converts older data, seals values and reclaims space. Needs root.
 power-loss: (_release "c7cbf02")
     cargo build --release --package synod-cli --package synod-rig
     bench/power-loss target/releases/c7cbf02/bin/synod target/release/synod
 
-# Builds an earlier commit of this repository into target/releases, once.
-_release commit:
+# Builds a program of an earlier commit of this repository into target/releases, once.
+_release commit program="synod" directory="cli":
     #!/bin/sh -eu
     root=target/releases/{{commit}}
-    [ ! -e $root/bin/synod ] || exit 0
+    [ ! -e $root/bin/{{program}} ] || exit 0
     source=$(mktemp -d) && trap 'rm -rf "$source"' EXIT
     git archive {{commit}} | tar -x -C "$source"
-    cargo install --locked --path "$(find "$source" -maxdepth 2 -type d -name cli)" --root $root
+    cargo install --locked --path "$(find "$source" -maxdepth 2 -type d -name {{directory}})" --root $root
 
 # Commands a second through three processes with synced logs: the synod crate beside openraft.
 bench-library *args:

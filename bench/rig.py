@@ -7,7 +7,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException
@@ -44,8 +44,8 @@ def until(what: str, attempt: Callable[[], T]) -> T:
     sys.exit(f"timed out: {what}{cause}")
 
 
-def request(port: int, method: str, path: str, body: str = "", token: str = "") -> str:
-    with closing(HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+def request(port: int, method: str, path: str, body: str = "", token: str = "", timeout: float = 60) -> str:
+    with closing(HTTPConnection("127.0.0.1", port, timeout=timeout)) as connection:
         try:
             connection.request(method, path, body, {"Authorization": token} if token else {})
             response = connection.getresponse()
@@ -111,6 +111,7 @@ class Member:
     number: int
     name: str
     port: int
+    peer_url: str
     data: str
     log: str
     pid: int = 0
@@ -123,9 +124,9 @@ class Member:
     def endpoint(self) -> str:
         return f"--endpoints=127.0.0.1:{self.port}"
 
-    def start(self, program: Path | None = None) -> None:
-        """Starts its last program or another one, and does not wait until it serves."""
-        self.pid = self.cluster.command("start", member=self.number, program=program)["pid"]
+    def start(self, program: Path | None = None, flags: Sequence[str] = ()) -> None:
+        """Starts its last program or another one, and does not wait until it serves. The flags stay in effect."""
+        self.pid = self.cluster.command("start", member=self.number, program=program, flags=flags)["pid"]
 
     def stop(self) -> None:
         self.cluster.command("stop", member=self.number)
@@ -133,11 +134,24 @@ class Member:
     def kill(self) -> None:
         self.cluster.command("kill", member=self.number)
 
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        self.cluster.command("pause", member=self.number)
+        try:
+            yield
+        finally:
+            self.cluster.command("resume", member=self.number)
+
     def is_running(self) -> bool:
         return bool(self.cluster.command("running", member=self.number)["running"])
 
-    def call(self, path: str, body: Json | None = None, token: str = "") -> Json:
-        return dict(json.loads(request(self.port, "POST", f"/v3/{path}", json.dumps(body or {}), token)))
+    def call(self, path: str, body: Json | None = None, token: str = "", timeout: float = 60) -> Json:
+        return dict(json.loads(request(self.port, "POST", f"/v3/{path}", json.dumps(body or {}), token, timeout)))
+
+    def listed(self, other: "Member") -> Json | None:
+        """The entry of this member's list that has the other's peer URL."""
+        entries = self.call("cluster/member/list", {"linearizable": True})["members"]
+        return next((entry for entry in entries if other.peer_url in entry.get("peerURLs", [])), None)
 
     def revision(self) -> int:
         return int(self.call("maintenance/status")["header"]["revision"])

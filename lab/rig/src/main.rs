@@ -25,7 +25,7 @@ use synod_rig::{Cluster, Latency, Member, Program, Supervisor, interrupted};
 #[derive(Deserialize)]
 #[serde(tag = "command", rename_all = "kebab-case", deny_unknown_fields)]
 enum Command {
-    /// The first command. It starts nothing, and answers with each member's name, client port, data directory and log file.
+    /// The first command. It starts nothing, and answers with each member's name, client port, peer URL, data directory and log file.
     Create(Settings),
     /// Starts a member and answers with its `pid`, without waiting until it serves. Another program and further flags stay in effect.
     Start {
@@ -101,6 +101,7 @@ impl Session {
             json!({
                 "name": member.name,
                 "port": member.client.port(),
+            "peer_url": member.peer_url,
                 "data": member.data.to_string_lossy(),
                 "log": member.log_file.to_string_lossy(),
             })
