@@ -132,6 +132,8 @@ pub enum Answer {
         /// Which batch.
         batch: Batch,
     },
+    /// A failover may have lost the entries that confirmed reads wait for, so these reads fail.
+    ReadsRevoked,
     /// The last [`Input::Reconfigure`](crate::Input::Reconfigure) or
     /// [`Input::Transfer`](crate::Input::Transfer) was refused before it began.
     Declined {

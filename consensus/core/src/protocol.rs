@@ -288,6 +288,11 @@ impl<P: Protocol> Output<P> {
         self.report_unknown(batch);
     }
 
+    /// Fails the confirmed reads that still wait for their entries.
+    pub fn revoke_reads(&mut self) {
+        self.answers.push(Answer::ReadsRevoked);
+    }
+
     /// Refuses a reconfiguration or a transfer of leadership.
     pub fn decline(&mut self, reason: Refusal) {
         self.answers.push(Answer::Declined { reason });

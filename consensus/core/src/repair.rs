@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::outline::{Base, Epoch, Fact, Layout, Outline};
-use crate::{Members, NodeId, Protocol};
+use crate::{Index, Members, NodeId, Protocol};
 
 /// A protocol's part in a repair: see [`Protocol::REPAIR`].
 pub struct Repairable<P: Protocol> {
@@ -21,6 +21,8 @@ pub struct Repairable<P: Protocol> {
     pub records: fn(Fact) -> Vec<P::Record>,
     /// What a running replica holds, for this peer.
     pub holdings: fn(&P, NodeId) -> Holdings<P::Record>,
+    /// A peer needs a state at this index. After a [loss](Terms::has_loss), a leader extends its log to there.
+    pub extend: fn(&mut P, Index),
     /// The message that goes with a snapshot for a repair. It is of no leader, so a running protocol ignores it.
     pub install: fn(Base) -> P::Message,
     /// The end of the snapshot that came with a message.

@@ -45,7 +45,7 @@ impl Reads {
         self.barriers.remove(&barrier).unwrap_or_default()
     }
 
-    /// Removes all reads that wait for a position: the deliveries up to there were undone.
+    /// Removes all reads that wait for a position: the deliveries up to there were undone or lost.
     pub(crate) fn take_confirmed(&mut self) -> Vec<ReadId> {
         std::mem::take(&mut self.confirmed).into_values().flatten().collect()
     }

@@ -50,6 +50,10 @@ synod_core::mutants! {
     KeepsLostWrites,
     /// Does not mark a takeover that may have lost decided writes.
     HidesLoss,
+    /// A read keeps waiting for entries that a takeover has lost.
+    ReadAwaitsLostEntries,
+    /// A damaged member whose state a takeover has lost waits until clients have made the new log as long.
+    RepairAwaitsWrites,
     /// A follower that suspects its leader votes at once, although the leader may still serve reads by its lease.
     HintEndsLease,
     /// Does not deduplicate forwarded batches.
@@ -90,6 +94,11 @@ impl PrimaryBackup {
         if view < self.view.number && self.has(Mutant::AcksOldViews) {
             out.send(from, Message::Replicated { view, matched });
         }
+    }
+
+    /// Only after a loss can a member's state be ahead of the primary's log.
+    pub(super) fn overtakes_damaged(&self) -> bool {
+        self.may_stray() && !self.has(Mutant::RepairAwaitsWrites)
     }
 
     /// What was applied cannot be replaced entry by entry.
@@ -166,6 +175,13 @@ impl Options {
 
 /// Rules of reads.
 impl PrimaryBackup {
+    /// After a loss the log may never reach a read index of an earlier view.
+    pub(super) fn revoke_reads_before(&self, next: &View, out: &mut Output<Self>) {
+        if next.loss > self.view.loss && !self.has(Mutant::ReadAwaitsLostEntries) {
+            out.revoke_reads();
+        }
+    }
+
     /// Before it has decided an entry in its own reign, a primary does not know the decided position.
     pub(super) fn has_decided_in_its_reign(&self) -> bool {
         let Part::Primary(leading) = &self.part else { return false };

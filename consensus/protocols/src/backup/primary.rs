@@ -38,6 +38,8 @@ pub(super) struct LeaderState {
     pub(super) contested: bool,
     /// A requested configuration.
     pub(super) change: Option<Arc<Members>>,
+    /// The position that the log must reach for the repair of a member with a lost history.
+    repair_reach: Index,
 }
 
 extends!(LeaderState, leadership: Leadership<BackupProgress>);
@@ -73,6 +75,7 @@ impl LeaderState {
             decided_before: Index::ZERO,
             contested: false,
             change: None,
+            repair_reach: Index::ZERO,
         }
     }
 
@@ -278,13 +281,23 @@ impl PrimaryBackup {
         }
     }
 
+    /// A member under repair needs a state at `reach`. Its protocol does not run, so it cannot report that it has diverged.
+    pub(super) fn extend_for_repair(&mut self, reach: Index) {
+        if self.overtakes_damaged()
+            && reach.0 <= self.log.last().index.0 + AHEAD_MAX
+            && let Part::Primary(leading) = &mut self.part
+        {
+            leading.repair_reach = leading.repair_reach.max(reach);
+        }
+    }
+
     /// Extends the log beyond the lost history that a member has applied, so that a snapshot can replace it
     /// without its positions going back.
     pub(super) fn outgrow_strays(&mut self, out: &mut Output<Self>) {
         let Part::Primary(leading) = &self.part else { return };
         let last = self.log.last().index;
         let in_reach = |reach: &Index| reach.0 <= last.0 + AHEAD_MAX;
-        let strays = leading.peers.values().filter_map(|peer| peer.strays);
+        let strays = leading.peers.values().filter_map(|peer| peer.strays).chain([leading.repair_reach]);
         let Some(reach) = strays.filter(in_reach).max() else { return };
         for _ in 0..FILLERS_MAX {
             if self.log.last().index >= reach || self.is_busy() {

@@ -17,6 +17,7 @@ pub(super) const REPAIR: Repairable<PrimaryBackup> = Repairable {
     fact,
     records,
     holdings,
+    extend: PrimaryBackup::extend_for_repair,
     install: |base| Message::InstallSnapshot { view: ViewNumber(0), last: position(&base) },
     installed: |message| match message {
         Message::InstallSnapshot { last, .. } => Some(base(last)),

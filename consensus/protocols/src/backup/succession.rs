@@ -127,6 +127,7 @@ impl PrimaryBackup {
             self.succeeded_in = view.number;
         }
         self.suspicions.follow(view.primary.unwrap_or_default(), view.number.0);
+        self.revoke_reads_before(&view, out);
         self.view = view;
         self.owes_replicated = false;
         self.strays_at = None;

@@ -13,6 +13,7 @@ pub(super) const REPAIR: Repairable<MultiPaxos> = Repairable {
     fact,
     records,
     holdings,
+    extend: |_, _| {},
     install: |Base { at, members, .. }| Message::Install {
         ballot: Ballot::default(),
         at,

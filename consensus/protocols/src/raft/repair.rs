@@ -13,6 +13,7 @@ pub(super) const REPAIR: Repairable<Raft> = Repairable {
     fact,
     records,
     holdings,
+    extend: |_, _| {},
     install: |base| {
         let SnapshotBoundary { last, members } = covered(base);
         Message::InstallSnapshot { term: Term(0), last, members }

@@ -169,6 +169,7 @@ impl Repair {
             self.fetch_from(peer);
         }
         if self.is_outlined && (!self.has_state() || self.rounds_stalled() > ROUNDS_BEFORE_SNAPSHOT) {
+            self.ask_to_extend();
             self.fetch_snapshot();
         }
     }
@@ -201,6 +202,16 @@ impl Repair {
             true => self.missing.keys().next().copied(),
             false => Some(self.outline.base.at.max(self.state_min)),
         }
+    }
+
+    /// After a loss the leader's log may end before this replica's state, which cannot go back. The leader then adds
+    /// empty entries: one more than needed, so that the snapshots of the two histories have different names.
+    fn ask_to_extend(&mut self) {
+        let may_be_ahead = !self.has_state() && (self.rules.terms)(&self.outline).has_loss;
+        let Some(needed) = self.state_needed().filter(|_| may_be_ahead) else { return };
+        let is_behind = |peer: &Inventory| self.is_authority(peer) && peer.outline.last().1 < needed;
+        let leader = self.answering().find(|(_, peer)| is_behind(peer)).map(|(id, _)| id);
+        self.outbox.extend(leader.map(|id| (id, RepairMessage::FetchSnapshot(needed.next()))));
     }
 
     /// Asks one peer at a time; the leader first, because it then keeps the entries after the snapshot.

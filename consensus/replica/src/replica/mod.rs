@@ -444,6 +444,11 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                         refuse_read(&mut self.opener, now, read, reason.clone(), world);
                     }
                 }
+                Answer::ReadsRevoked => {
+                    for read in self.reads.take_confirmed() {
+                        refuse_read(&mut self.opener, now, read, Refusal::LeaderChanged, world);
+                    }
+                }
                 Answer::Refused { batch, reason } => {
                     for command in batch.iter().filter(|command| command.id.origin == self.id) {
                         world.refuse(command.id, reason.clone());

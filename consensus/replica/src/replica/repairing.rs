@@ -199,6 +199,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                         self.snapshots.transfers.start(now, from, &snapshot, whole, (protocol.install)(base));
                     }
                     None => {
+                        (protocol.extend)(&mut self.protocol, needed);
                         self.snapshots.is_wanted |= self.snapshots.writing.is_none() && self.applied >= needed
                     }
                 }

@@ -435,6 +435,9 @@ impl<F: Family, S: Subject> World<F, S> {
         self.fault(Some(leader), FaultKind::Members, FaultDuration::AMoment, || {
             format!("is asked for {changes:?}")
         });
+        if let [Change::Remove(id), ..] = changes[..] {
+            self.membership.dismissed.insert(id);
+        }
         self.with(leader, |member, now| member.reconfigure_unchecked(now, changes));
         self.asked(leader, FaultKind::Members);
     }

@@ -152,7 +152,7 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// A machine that was never a member.
     pub(super) fn spare(&self) -> Option<NodeId> {
-        let known = |id: NodeId| self.ledger.has_known(id);
+        let known = |id: NodeId| self.ledger.has_known(id) || self.membership.dismissed.contains(&id);
         self.nodes
             .iter()
             .find(|node| {

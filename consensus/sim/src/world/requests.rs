@@ -25,6 +25,8 @@ pub(super) struct Membership {
     at: Index,
     present: BTreeSet<NodeId>,
     removed: BTreeSet<NodeId>,
+    /// Those whose removal was asked of the protocol itself. A view can add and remove a member before any entry shows it.
+    pub(super) dismissed: BTreeSet<NodeId>,
 }
 
 impl Membership {
@@ -149,10 +151,10 @@ impl<F: Family, S: Subject> World<F, S> {
             let what = format!("two of {present:?} have one address at {at:?}");
             self.broken(("every member has an address of its own", what));
         }
-        let Membership { present: before, mut removed, .. } = std::mem::take(&mut self.membership);
+        let Membership { present: before, mut removed, dismissed, .. } = std::mem::take(&mut self.membership);
         removed.extend(before);
         removed.retain(|id| !present.contains(id));
-        self.membership = Membership { at, present, removed };
+        self.membership = Membership { at, present, removed, dismissed };
     }
 
     /// Checks that the state of a leader that is up to date has the address of every member that was requested.
