@@ -113,6 +113,18 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: requests to the backup's bucket fail; `synod status` prints the error"
           runbook: docs/runbooks.md#synodbackupfailing
+      - alert: SynodHistoryConflict
+        expr: increase(synod_history_conflicts_total{job=~".*(synod|etcd).*"}[1h]) > 0 or (synod_history_conflicts_total{job=~".*(synod|etcd).*"} > 0 and time() - process_start_time_seconds < 3600)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has met a peer that is on another history; its log names it"
+          runbook: docs/runbooks.md#synodhistoryconflict
+      - alert: SynodMemberRolledBack
+        expr: increase(synod_rollbacks_total{job=~".*(synod|etcd).*"}[1h]) > 0 or (synod_rollbacks_total{job=~".*(synod|etcd).*"} > 0 and time() - process_start_time_seconds < 3600)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has started on an older copy of its data directory"
+          runbook: docs/runbooks.md#synodmemberrolledback
       - alert: SynodFilesDamaged
         expr: synod_damaged{job=~".*(synod|etcd).*"} > 0
         for: 5m

@@ -19,6 +19,10 @@ pub trait Described: Protocol {
     /// Whether members can be added and removed.
     const CHANGES_MEMBERS: bool = true;
 
+    /// Whether [`Status::last`](crate::Status::last) right after a restart covers every delivery whose records were durable.
+    /// Peers then recognize a data directory that has lost deliveries, and not only one that has lost a restart.
+    const RECOVERS_LAST: bool = Self::REPAIR.is_some();
+
     /// How many of `members` may fail for good while the others keep deciding.
     #[must_use]
     fn losses_max(members: usize) -> usize {

@@ -17,6 +17,7 @@ mod command;
 mod described;
 mod effects;
 mod input;
+mod lineage;
 mod machine;
 mod managed;
 mod members;
@@ -39,6 +40,7 @@ pub use command::{Batch, Command, CommandId, batch_bytes, empty_batch};
 pub use described::{Coordinator, Described, Order};
 pub use effects::{Answer, Delivery, Outbound, Refusal, SendCondition, Special, Stamped};
 pub use input::{Hint, Input};
+pub use lineage::{DigestAt, Head, Lineage, SavedLineage};
 pub use machine::{
     Audience, Frozen, Machine, MemorySnapshot, Merging, ReadJob, SnapshotRef, SnapshotSource, Tuning,
 };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::space::{Room, SpaceAlarm, SpaceStatus};
-use crate::{NodeId, Time, Vector};
+use crate::{Lineage, NodeId, Time, Vector};
 
 /// A replicated state that a node can manage.
 pub trait Managed {
@@ -15,6 +15,11 @@ pub trait Managed {
 
     /// The payload of a command of the node itself.
     fn encode(command: NodeCommand) -> Bytes;
+
+    /// The identity and the digest of its history, if it keeps them. Only then it gets [`NodeCommand::Mark`].
+    fn lineage(&self) -> Option<&Lineage> {
+        None
+    }
 
     /// The highest level of a command that has changed this state.
     fn level_in_use(&self) -> Level {
@@ -71,6 +76,8 @@ pub enum NodeCommand {
     Publish(NodeId, MemberAttributes),
     /// Deletes a member's attributes.
     Forget(NodeId),
+    /// Adds a mark to the [`Lineage`].
+    Mark(u64),
 }
 
 /// The expiry of leases, which only the leader's clock decides.

@@ -3,6 +3,14 @@
 //! Two empty disks of three look exactly like a new cluster while the third member is down. So an initial member starts
 //! under its initial ID only when *every* other one has answered, and none knows that it has run. In every other case it
 //! needs a leader, which [admits](crate::succession) it under a new ID.
+//!
+//! A founder that cannot be replaced does not wait for the others, as in etcd. What it misses now, the
+//! [comparison of histories](crate::history) finds when it meets them.
+
+use synod_core::NodeId;
+
+use crate::Greeting;
+use crate::mutants::Mutant;
 
 /// What answers at another member's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,11 +29,70 @@ pub enum PeerReport {
     HasRun,
 }
 
+/// What a member knows of the member at this process's address.
+#[derive(Clone, Copy, Debug)]
+pub struct Listing {
+    /// Whether it has published its name, or has connected.
+    pub has_run: bool,
+    /// Whether it is an initial member.
+    pub is_founder: bool,
+}
+
+impl PeerReport {
+    /// The report of a member that has applied its whole log.
+    #[must_use]
+    pub fn of(listing: Option<Listing>) -> PeerReport {
+        match listing {
+            None => PeerReport::NotListed,
+            Some(Listing { has_run: true, .. }) => PeerReport::HasRun,
+            Some(Listing { is_founder: true, .. }) => PeerReport::AwaitsFounder,
+            Some(_) => PeerReport::AwaitsAdded,
+        }
+    }
+
+    /// What is left of it if the member has not: it may know more than it says.
+    #[must_use]
+    pub fn while_replaying(self) -> PeerReport {
+        if self == PeerReport::HasRun { self } else { PeerReport::Unknown }
+    }
+}
+
+/// A member that dials this process's address.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    /// Its cluster.
+    pub cluster: u64,
+    /// The member that it expects here.
+    pub to: NodeId,
+    /// What it says of itself.
+    pub greeting: Greeting,
+}
+
+impl Caller {
+    /// What the call shows to the process that would create `cluster` as its only member `me`.
+    #[must_use]
+    pub fn report(&self, me: NodeId, cluster: u64, founders_digest: u64) -> PeerReport {
+        let has_run = match self.greeting.credentials {
+            None => self.cluster == cluster,
+            Some(theirs) if theirs.founders_digest != founders_digest => false,
+            // A node that is to join may start before the founder.
+            Some(theirs) if self.cluster == cluster => {
+                theirs.has_history || theirs.expected_directory.is_some()
+            }
+            // A restore has changed the cluster's ID.
+            Some(theirs) => self.to == me && theirs.expected_directory.is_some(),
+        };
+        if has_run && !Mutant::AsksOnlyFounders.is_on() { PeerReport::HasRun } else { PeerReport::Unknown }
+    }
+}
+
 /// What the process knows of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Past {
     /// Its disk is empty, and it may create a cluster.
     MayCreate,
+    /// The same, but it cannot be replaced, and does not wait for answers.
+    MustCreate,
     /// Its disk is empty, and it was told that the cluster exists.
     MustJoin,
     /// Its disk has the remains of a member.
@@ -41,6 +108,8 @@ pub enum Arrival {
     Enter,
     /// It applies to the leader under a new ID, and waits while there is none.
     Apply,
+    /// It has lost its data, and does not start.
+    Refuse,
 }
 
 impl Arrival {
@@ -51,6 +120,8 @@ impl Arrival {
             reports.iter().all(|it| matches!(it, PeerReport::Empty | PeerReport::AwaitsFounder));
         match past {
             Past::HasRun => Arrival::Apply,
+            Past::MustCreate if reports.contains(&PeerReport::HasRun) => Arrival::Refuse,
+            Past::MustCreate => Arrival::Create,
             _ if reports.contains(&PeerReport::HasRun) => Arrival::Apply,
             _ if reports.contains(&PeerReport::AwaitsAdded) => Arrival::Enter,
             _ if is_unanimous && reports.contains(&PeerReport::AwaitsFounder) => Arrival::Enter,

@@ -123,6 +123,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let pending =
             Pending { change, origin, deadline, stage, begun: None, is_tried: false, is_accepted: false };
         self.changes.queue.push_back(pending);
+        assert!(self.changes.queue.len() <= CHANGING_MAX, "the queue of changes is bounded");
         self.is_flush_due = true;
     }
 
@@ -214,6 +215,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     fn check_and_step(&mut self, now: Time, first: &mut Pending) -> Result<Option<MemberReply>, Decline> {
+        assert!(self.is_settled(), "a change is checked against the result of all earlier ones");
         if matches!(first.origin, Origin::OlderPeer(..)) {
             self.complete_older(&mut first.change.edit)?;
         }

@@ -1,6 +1,6 @@
 //! Why a request fails, and why a member stops.
 
-use synod_core::{NodeId, Refusal};
+use synod_core::{NodeId, Refusal, wire_enum};
 use synod_replica::Halt;
 
 use crate::Decline;
@@ -14,7 +14,40 @@ pub enum Stop {
     /// Its state machine cannot follow the log.
     #[error("{0}")]
     Halted(#[from] Halt),
+    /// Its data directory must not be used again.
+    #[error("{0}")]
+    Excluded(Exclusion),
+    /// This peer is connected to another process of the same member.
+    #[error(
+        "another process runs as this member, and member {0} is connected to it: this data directory is a copy. To add a member, give it a new ID and an empty data directory"
+    )]
+    Duplicate(NodeId),
+    /// Its repair waits for a peer that is gone, and the others can replace it; with the obstacle.
+    #[error("the repair stays blocked: {0}")]
+    RepairBlocked(String),
 }
+
+/// Why a data directory must not be used again, with the peer that has shown it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Exclusion {
+    /// It has commands that the cluster has not.
+    #[error(
+        "this member is on another history than member {0}: a data directory was wiped, not mounted, put back from a copy, or missed by a restore"
+    )]
+    OtherHistory(NodeId),
+    /// It is new, and the member has had another.
+    #[error(
+        "this member has started with an empty data directory, but member {0} knows that it has run before, so it must not vote"
+    )]
+    LostData(NodeId),
+    /// It is an older copy, and the protocol has no repair.
+    #[error(
+        "this member's data directory is older than what it has promised to member {0}, so it must not vote"
+    )]
+    RolledBack(NodeId),
+}
+
+wire_enum!(Exclusion { 0 OtherHistory(peer), 1 LostData(peer), 2 RolledBack(peer) });
 
 /// Why the node could not carry out a request.
 #[derive(Clone, Debug, PartialEq, Eq)]

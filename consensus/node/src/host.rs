@@ -7,6 +7,7 @@ use synod_core::{
 };
 use synod_replica::{Io, TransferId};
 
+use crate::run_files::RunWrite;
 use crate::{Envelope, Failure, KnownPeers, MemberReply};
 
 /// The environment of a node. No call blocks or fails.
@@ -17,6 +18,9 @@ pub trait Host<P: Protocol, M: Machine>: Io<P, M> + Callers<Reply = M::Reply> {
 
     /// Stores `peers` for the next start, and keeps connections with exactly those that are not `barred`.
     fn set_peers(&mut self, peers: &KnownPeers, barred: &BTreeSet<NodeId>);
+
+    /// Makes a write in the data directory, in the background but before the member exits.
+    fn record(&mut self, write: RunWrite);
 
     /// Something happened that needs no action.
     fn report(&mut self, report: Report<'_>);
@@ -83,6 +87,10 @@ pub enum Report<'a> {
     FalseSuspicion,
     /// This leader hands over to a member that is better placed.
     HandingOver,
+    /// A peer is on another history.
+    HistoryConflict,
+    /// This member's data directory is an older copy.
+    RolledBack,
     /// The cluster knows this member's name and URLs.
     Published,
 }

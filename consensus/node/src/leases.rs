@@ -144,6 +144,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             self.leasing.revoke_at = now + self.settings.heartbeat;
             return;
         }
+        assert!(
+            self.leads() && self.seen.inherited.is_none(),
+            "only a leader that is up to date revokes leases"
+        );
         self.leasing.revoke_at = now + REVOKE_EVERY;
         for (revoked, payload) in
             self.with_leases(|leases| leases.due_commands(now, REVOKES_MAX)).unwrap_or_default()

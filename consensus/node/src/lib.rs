@@ -18,6 +18,7 @@
 //! | `status` | the leader, the coordinator, a stalled disk |
 //! | `liveness`, `detector`, `beat`, `placement` | failure detection, early elections, isolation, moving the leader |
 //! | `roster`, `peers`, `gate` | addresses, admission, feature levels, removed members |
+//! | `start`, `runs`, `run_files`, `history`, `claim` | wiped, copied and restored data directories |
 //! | `changes`, `checks` | membership changes |
 //! | `arrival`, `succession`, `scaling`, `vacancy` | replacing members that lost their data, promoting learners, scaling |
 //! | `leases`, `handover`, `sessions`, `publishing` | one task each |
@@ -31,10 +32,12 @@ mod arrival;
 mod beat;
 mod changes;
 mod checks;
+mod claim;
 mod detector;
 mod failure;
 mod gate;
 mod handover;
+mod history;
 mod host;
 mod leases;
 mod liveness;
@@ -48,26 +51,33 @@ mod placement;
 mod publishing;
 mod requests;
 mod roster;
+mod run_files;
+mod runs;
 mod scaling;
 mod sessions;
 mod settings;
 mod space;
+mod start;
 mod status;
 mod succession;
 mod vacancy;
 mod waiters;
 pub mod workers;
 
-pub use arrival::{Arrival, Past, PeerReport};
+pub use arrival::{Arrival, Caller, Listing, Past, PeerReport};
 pub use beat::Beat;
 pub use checks::MEMBERS_MAX;
-pub use failure::{Cause, Failure, Stop};
+pub use claim::{Claim, Credentials};
+pub use failure::{Cause, Exclusion, Failure, Stop};
 pub use host::{Application, Callers, DiskEvent, Host, Report};
 pub use message::{Applicant, Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest};
 pub use node::Node;
 pub use roster::{Greeting, KnownPeers, LinkEvent, Rejection};
+pub use run_files::{RunWrite, read_witnessed};
+pub use runs::{Promise, RunId, Witnessed};
 pub use sessions::Place;
 pub use settings::{Detection, Settings};
+pub use start::{DirectoryState, Run, RunError, first_command_number};
 pub use status::NodeStatus;
 pub use succession::manages_members;
 pub use vacancy::Vacancy;

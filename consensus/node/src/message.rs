@@ -11,6 +11,7 @@ use synod_core::{Change, NodeId, Wire, WireError};
 use synod_replica::Packet;
 
 use crate::Beat;
+use crate::claim::Claim;
 
 /// Peer URLs in a request.
 const URLS_MAX: u64 = 64;
@@ -210,6 +211,8 @@ pub enum Envelope<M> {
     Beat(Beat),
     /// A message between the programs that run the nodes, which a node ignores, and so do older releases.
     Service(bytes::Bytes),
+    /// The sender's position in its history; only for peers that have sent credentials.
+    Claim(Box<Claim>),
 }
 
 impl Wire for MemberRequest {
@@ -367,6 +370,10 @@ impl<M: Wire> Wire for Envelope<M> {
                 out.extend_from_slice(&[4]);
                 message.encode(out);
             }
+            Envelope::Claim(claim) => {
+                out.extend_from_slice(&[5]);
+                claim.encode(out);
+            }
             Envelope::Beat(beat) => {
                 out.extend_from_slice(&[3]);
                 beat.encode(out);
@@ -381,7 +388,8 @@ impl<M: Wire> Wire for Envelope<M> {
             2 => Ok(Envelope::Reply(from.u64("request's number")?, MemberReply::decode(from)?)),
             3 => Beat::decode(from).map(Envelope::Beat),
             4 => from.bytes("message").map(Envelope::Service),
-            other => Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 4" }),
+            5 => Wire::decode(from).map(Envelope::Claim),
+            other => Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 5" }),
         }
     }
 }

@@ -15,4 +15,16 @@ synod_core::thread_mutants! {
     ForgetsRemovedMembers,
     /// A lease renewal is acknowledged without a command in the log, although the next leader relies on the log.
     RenewsWithoutLog,
+    /// Members do not compare their histories, and assume that committed entries match.
+    MergesHistories,
+    /// A member whose data directory is an older copy takes part as if nothing had happened.
+    RolledBackVotes,
+    /// Command numbers follow from the data directory, so an older copy of it uses them again.
+    ReusesCommandNumbers,
+    /// A second process of a member is admitted while the first one runs.
+    AdmitsClones,
+    /// A founder without data asks only the other founders whether it has run before.
+    AsksOnlyFounders,
+    /// A repair waits for a dead peer for ever, although the member could be replaced.
+    RepairWaitsForEver,
 }

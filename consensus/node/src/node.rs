@@ -10,6 +10,7 @@ use synod_replica::{Halt, Opening, Replica, World};
 use crate::changes::Changes;
 use crate::gate::GatedCommands;
 use crate::handover::Handover;
+use crate::history::HistoryGuard;
 use crate::leases::LeaseState;
 use crate::liveness::Liveness;
 use crate::mutants::Mutant;
@@ -31,6 +32,7 @@ pub struct Node<P: Described, M: Application, H: Host<P, M>> {
     pub(crate) settings: Settings,
     pub(crate) roster: Roster,
     pub(crate) seen: StatusTracker,
+    pub(crate) history: Option<Box<HistoryGuard>>,
     pub(crate) liveness: Liveness,
     pub(crate) placement: Placement,
     pub(crate) space: SpaceWatch,
@@ -39,6 +41,8 @@ pub struct Node<P: Described, M: Application, H: Host<P, M>> {
     pub(crate) succession: Succession,
     pub(crate) handover: Option<Handover<H::Waiter>>,
     pub(crate) publishing: Publishing,
+    /// Whether this run has proposed the member's attributes.
+    pub(crate) has_proposed_attributes: bool,
     pub(crate) reaching: Vec<SessionRead<H::Waiter>>,
     /// Reads that share the next barrier.
     pub(crate) readers: Vec<Reader<H::Waiter>>,
@@ -63,7 +67,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// If the machine cannot read the snapshot.
     pub fn open(
         mut config: Config<P::Options>,
-        settings: Settings,
+        mut settings: Settings,
         peers: KnownPeers,
         found: Recovered<P::Record>,
         machine: M,
@@ -75,7 +79,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             P::set_option(&mut config.options, "election_timeout", &two_heartbeats);
             P::set_option(&mut config.options, "election_jitter", "0s");
         }
-        let replica = Replica::open(&config, settings.limits, found, machine, &clock)?;
+        let mut replica = Replica::<P, M>::open(&config, settings.limits, found, machine, &clock)?;
+        // Under proof of work, competing histories and lost disks are part of the protocol.
+        let run = settings.run.take().filter(|_| replica.protocol().settled().is_none());
+        let history = run.map(|run| Box::new(HistoryGuard::new(run, clock() + settings.listen_at_start)));
+        if history.is_some() {
+            replica.pause();
+        }
         // The seed differs between runs, so a late response to an earlier run matches no request.
         let waiters = Waiters::new(&settings, config.seed >> 1);
         let mut node = Node {
@@ -83,6 +93,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             outside: Outside::new(host, waiters),
             roster: Roster::new(config.id, config.members, peers, &settings, P::CHANGES_MEMBERS),
             seen: StatusTracker::default(),
+            history,
             liveness: Liveness::default(),
             placement: Placement::default(),
             space: SpaceWatch::default(),
@@ -91,6 +102,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             succession: Succession::default(),
             handover: None,
             publishing: Publishing::new(&settings),
+            has_proposed_attributes: false,
             reaching: Vec::new(),
             readers: Vec::new(),
             gated: GatedCommands::default(),
@@ -103,6 +115,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             has_background_work: false,
             settings,
         };
+
         node.observe(clock());
         Ok(node)
     }
@@ -135,12 +148,16 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Processes a message from an admitted peer.
     pub fn receive(&mut self, now: Time, from: NodeId, envelope: Envelope<P::Message>) {
         self.note_time(now);
-        // A member in repair cannot lead or vote, so its requests are no sign of life.
-        if !matches!(envelope, Envelope::Packet(synod_replica::Packet::Repair(_))) {
+        if !self.accepts(from, &envelope) {
+            return;
+        }
+        // A member in repair cannot lead or vote, so its requests and claims are no sign of life.
+        if !matches!(envelope, Envelope::Packet(synod_replica::Packet::Repair(_)) | Envelope::Claim(_)) {
             self.on_heard(now, from);
         }
         match envelope {
             Envelope::Service(_) => {}
+            Envelope::Claim(claim) => self.on_claim(now, from, *claim),
             Envelope::Beat(beat) => self.on_beat(now, from, beat),
             Envelope::Packet(packet) => self.replica.receive(now, from, packet),
             Envelope::Request(number, request) => self.on_request(now, from, number, request),
@@ -190,6 +207,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// # Errors
     /// If the member must stop; only [`Node::stop`] may follow.
     pub fn flush(&mut self, now: Time) -> Result<(), Stop> {
+        self.history_stop()?;
         self.note_time(now);
         self.check_peers(now);
         self.propose_renewals(now);
@@ -213,11 +231,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 Done::PublishBarrier(outcome) => self.on_publish_barrier(now, outcome),
                 Done::Publish(outcome) => self.on_published(now, outcome),
                 Done::GateBarrier(number, outcome) => self.on_gate_barrier(now, number, outcome),
+                Done::FirstMarkBarrier(number, outcome) => self.on_first_mark_barrier(number, outcome),
                 Done::RequestBarrier(number) => self.route(now, number),
                 Done::Renewals(number, outcome) => self.on_renewals(now, number, outcome),
                 Done::InheritanceBarrier(end) => _ = self.seen.inherited.take_if(|known| *known == end),
             }
         }
+        self.settle_history(now);
         self.settle_handover(now);
         self.settle_changes(now);
         self.settle_succession(now);
@@ -228,6 +248,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let timeout = self.settings.election_timeout;
         self.outside.waiters.expire(now, &mut self.outside.host, |since| seen.cause(since, timeout));
         self.is_flush_due |= !self.readers.is_empty() || self.outside.waiters.has_done();
+        if self.settings.replaces_itself
+            && !Mutant::RepairWaitsForEver.is_on()
+            && let Some(obstacle) = self.replica.avoidable_obstacle()
+        {
+            return Err(Stop::RepairBlocked(obstacle));
+        }
         if self.leave_at.is_some_and(|at| at <= now) { Err(Stop::Removed) } else { Ok(()) }
     }
 
@@ -250,6 +276,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             self.handover.as_ref().map(|handover| handover.deadline),
             self.publishing_deadline(),
             self.leave_at,
+            self.history.as_ref().map(|guard| guard.deadline()),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -300,7 +327,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     /// Fails all waiting clients, and returns the host.
-    pub fn stop(self) -> H {
+    pub fn stop(mut self) -> H {
+        self.sync_witnessed();
         let Outside { mut host, mut waiters, .. } = self.outside;
         waiters.add_barrier(Time::ZERO, self.readers);
         waiters.stop(&mut host);
@@ -328,6 +356,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     pub(crate) fn submit(&mut self, command: Command) {
         let id = command.id;
+        assert!(
+            id.origin == self.id() && id.number > self.settings.first_number && id.number <= self.last_number,
+            "a member proposes only commands of its present run: {id:?}"
+        );
         self.outside.host.report(Report::Proposed(&command));
         // A command that is held back can be retried anywhere; one that was sent to a lost leader cannot.
         if self.liveness.is_isolated

@@ -14,9 +14,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// # Errors
     /// The reason, for the peer.
     pub fn admit(&mut self, now: Time, greeting: Greeting) -> Result<(), Rejection> {
+        self.check_credentials(now, &greeting)?;
+        let Greeting { from, credentials, .. } = greeting;
         let admitted = self.roster.admit(now, greeting, self.context());
         self.update_peers(now);
-        admitted
+        admitted.inspect(|()| self.on_admitted(now, from, credentials))
     }
 
     /// Processes a change of this member's connection to a peer.
@@ -25,6 +27,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.on_link_event(now, peer, event);
         // Before anything is sent: the peer may be of a release that is barred.
         self.update_peers(now);
+        self.on_history_link(now, peer, event);
         // Where members never change, the peer must be lying.
         if event == LinkEvent::Removed && P::CHANGES_MEMBERS {
             self.leave(now, peer);
@@ -82,6 +85,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         // Also paces the search, and the retries after a refusal.
         self.bury_at = now + self.settings.heartbeat * 2;
         for id in self.roster.unburied() {
+            assert!(!self.roster.is_member(id), "only a member that has left gets a tombstone");
             let tombstone = M::State::encode(NodeCommand::Publish(id, MemberAttributes::default()));
             for payload in self.with_state(|state| state.cleanup_after(id)).into_iter().chain([tombstone]) {
                 self.submit_own(now, payload, None);

@@ -57,6 +57,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if stored.as_ref() == Some(&attributes) {
             return self.on_published(now, Ok(()));
         }
+        self.has_proposed_attributes = true;
         self.submit_own(now, M::State::encode(NodeCommand::Publish(me, attributes)), Some(Writer::Publish));
     }
 

@@ -14,6 +14,7 @@ use synod_core::MemberAttributes;
 use synod_core::{Members, NodeId, Time};
 
 use crate::Settings;
+use crate::claim::Credentials;
 use crate::mutants::Mutant;
 
 /// Peers that this member's configuration does not name; further ones are refused.
@@ -41,6 +42,8 @@ pub struct Greeting {
     pub addresses: Vec<String>,
     /// What its release understands.
     pub level: Level,
+    /// Its process and its data directory; older releases do not say.
+    pub credentials: Option<Credentials>,
 }
 
 /// Why a peer is not admitted.
@@ -55,6 +58,12 @@ pub enum Rejection {
     /// It could be sent a command that it does not know.
     #[error("member {0} runs an older release than the cluster needs: upgrade it")]
     Older(NodeId),
+    /// Members recognize this sentence.
+    #[error("another process is connected as member {0}")]
+    Duplicate(NodeId),
+    /// Its cluster has the same name and the same IDs, at other addresses.
+    #[error("member {0} belongs to a cluster that was founded at other addresses")]
+    OtherFounders(NodeId),
 }
 
 /// A change of the connection that this member has opened to a peer.
@@ -68,6 +77,8 @@ pub enum LinkEvent {
     Down,
     /// The peer refused it, because this member was removed.
     Removed,
+    /// The peer refused it, because another process is connected as this member.
+    Duplicate,
 }
 
 /// An open connection.
@@ -202,6 +213,15 @@ impl Roster {
         .collect()
     }
 
+    /// Whether this member keeps a connection to that peer.
+    pub(crate) fn is_known(&self, id: NodeId) -> bool {
+        self.known.addresses.contains_key(&id)
+    }
+
+    pub(crate) fn known_peers(&self) -> impl Iterator<Item = NodeId> {
+        self.known.addresses.keys().copied()
+    }
+
     pub(crate) fn level_of(&self, id: NodeId) -> Option<Level> {
         self.known.levels.get(&id).copied()
     }
@@ -218,6 +238,11 @@ impl Roster {
         })
     }
 
+    /// Whether all members know this level. A barred one counts, because its publication may be in flight.
+    pub(crate) fn is_upgraded_to(&self, level: Level) -> bool {
+        self.member_below(level).is_none() && !self.barred.iter().any(|id| self.is_member(*id))
+    }
+
     /// Whether a member has not started yet, although the cluster has.
     fn is_joining(&self, id: NodeId) -> bool {
         if !self.founders.contains(id) {
@@ -230,8 +255,10 @@ impl Roster {
     }
 
     fn is_barred(&self, id: NodeId, announced: Level, context: Context) -> bool {
+        // Releases that announce no level may know users; none of them knows marks.
+        let was_newer = self.level_of(id).is_some_and(|was| announced < was);
         let is_downgraded =
-            announced < self.level_in_use && self.level_of(id).is_some_and(|was| announced < was);
+            announced < self.level_in_use && (was_newer || self.level_in_use >= Level::HISTORIES);
         // A member that is catching up must listen to any leader.
         let is_sure = (context.has_caught_up || announced < self.level_in_use) && context.leader != Some(id);
         let joins_older = announced < self.level && is_sure && self.is_joining(id);
@@ -240,7 +267,7 @@ impl Roster {
 
     /// Decides about a peer that connects.
     pub(crate) fn admit(&mut self, now: Time, greeting: Greeting, context: Context) -> Result<(), Rejection> {
-        let Greeting { from, addresses, level } = greeting;
+        let Greeting { from, addresses, level, .. } = greeting;
         if self.is_removed(from) {
             return Err(Rejection::Removed(from));
         }
@@ -272,7 +299,7 @@ impl Roster {
                 let since = steady.map_or(now, |link| link.since);
                 self.links.insert(peer, Link { since, heard: now });
             }
-            LinkEvent::Down | LinkEvent::Removed => drop(self.links.remove(&peer)),
+            LinkEvent::Down | LinkEvent::Removed | LinkEvent::Duplicate => drop(self.links.remove(&peer)),
         }
     }
 
@@ -300,6 +327,7 @@ impl Roster {
 
     /// Takes the present configurations; returns whether they have changed.
     pub(crate) fn set_members(&mut self, in_force: Members, latest: Members) -> bool {
+        assert!(in_force.is_sound() && latest.is_sound(), "voters and learners are distinct: {latest:?}");
         let has_changed = (&in_force, &latest) != (&self.in_force, &self.latest);
         if has_changed {
             self.former.extend(in_force.all());
@@ -341,6 +369,10 @@ impl Roster {
         for id in barred.difference(&self.barred) {
             tracing::error!(peer = %id, "disconnecting a peer whose release is older than the cluster needs: upgrade it");
         }
+        assert!(
+            addresses.keys().all(|id| *id == self.me || !self.is_removed(*id)),
+            "a removed member is no peer"
+        );
         let known = KnownPeers { addresses, levels };
         let has_changed =
             !std::mem::replace(&mut self.is_told, true) || (&known, &barred) != (&self.known, &self.barred);
@@ -385,7 +417,8 @@ mod tests {
     }
 
     fn greet(roster: &mut Roster, id: u64, level: Level) -> Result<(), Rejection> {
-        let greeting = Greeting { from: NodeId(id), addresses: vec![format!("url {id}")], level };
+        let greeting =
+            Greeting { from: NodeId(id), addresses: vec![format!("url {id}")], level, credentials: None };
         let admitted = roster.admit(at(0), greeting, CURRENT);
         roster.update(at(0), CURRENT);
         admitted

@@ -6,6 +6,8 @@ use synod_core::Level;
 use synod_core::MemberAttributes;
 use synod_replica::Limits;
 
+use crate::start::Run;
+
 /// Everything that a node is told apart from its protocol's options.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -21,6 +23,16 @@ pub struct Settings {
     pub promotes_learners: bool,
     /// Whether this member, as leader, admits processes at new addresses, and scales on request.
     pub scales: bool,
+    /// Whether this member gives up a repair that stays blocked, because its host has it replaced.
+    pub replaces_itself: bool,
+    /// This run of the member. Without it, the member does not compare its history with its peers'.
+    pub run: Option<Run>,
+    /// A digest of the founders' addresses, unless the cluster ID depends on them.
+    pub founders_digest: u64,
+    /// How long a starting member waits for peers that have not connected.
+    pub listen_at_start: Duration,
+    /// How often a member that applies commands compares its history with its peers'.
+    pub compare_interval: Duration,
     /// How long a client waits for a command, a read barrier or the coordinator.
     pub request_timeout: Duration,
     /// Whether a request that finds no leader waits for one; otherwise it fails at once.
@@ -63,6 +75,11 @@ impl Settings {
             leader_priority: 0,
             promotes_learners: false,
             scales: false,
+            replaces_itself: false,
+            run: None,
+            founders_digest: 0,
+            listen_at_start: Duration::from_millis(150),
+            compare_interval: heartbeat,
             request_timeout: Duration::from_secs(5) + election_timeout * 2,
             waits_for_leader: true,
             status_interval: Duration::from_millis(2),

@@ -153,6 +153,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             is_disk_stalled: self.is_disk_stalled(now),
             is_disk_full: self.seen.is_log_full || self.space.status.room > Room::Ample,
         };
+        assert!(!status.is_repairing || status.leader.is_none(), "a member in repair takes no part");
         let before = std::mem::replace(&mut self.seen.status, status);
         (self.seen.peers, self.seen.last) = (protocol.peers, protocol.last.0);
         self.observe_leases(now, status.leader, status.term);
@@ -171,6 +172,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
         }
         self.observe_members(now, protocol.members);
+        self.witness_followers();
+        if (before.coordinator, before.role, before.term) != (status.coordinator, status.role, status.term) {
+            self.mark_leadership(now);
+        }
         if !self.seen.is_open && self.is_open() {
             self.seen.is_open = true;
             if self.replica.opening() == Opening::Alone && P::ORDER == Order::Total {

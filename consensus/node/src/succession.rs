@@ -78,6 +78,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if !is_verified {
             return Err(Decline::NotReady);
         }
+        assert!(
+            self.leads() && holder != Some(self.id()),
+            "only a leader admits, and never in its own place"
+        );
         tracing::info!(name, member = %id, replaces = holder.map(tracing::field::display), "admitting a member without data");
         self.commit_own(now, Vacancy { peer_urls, successor: id, has_vote }.store());
         Err(Decline::Busy)
@@ -167,7 +171,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             Some(old) if self.is_alive(now, old) => {
                 Step::Commit(Vacancy { successor: old, ..vacancy }.store())
             }
-            Some(old) => Step::Change(Edit::Remove(old)),
+            Some(old) => {
+                assert!(old != id && old != self.id(), "neither the successor nor the leader is replaced");
+                Step::Change(Edit::Remove(old))
+            }
             None if members.all().count() >= MEMBERS_MAX => return None,
             None => Step::Change(Edit::Add { id, peer_urls: vacancy.peer_urls, is_learner: true }),
         })

@@ -34,6 +34,8 @@ pub(crate) enum Reader<W> {
     Inheritance(u64),
     /// The command with this number, which not every release knows.
     Gate(u64),
+    /// The first mark of the history, with its number.
+    FirstMark(u64),
     /// The publication of this member's attributes.
     Publish,
 }
@@ -56,6 +58,7 @@ pub(crate) enum Done {
     Publish(Result<(), Failure>),
     GateBarrier(u64, Result<(), Failure>),
     RequestBarrier(u64),
+    FirstMarkBarrier(u64, Result<(), Failure>),
     InheritanceBarrier(u64),
     Renewals(u64, Result<(), Failure>),
 }
@@ -154,6 +157,9 @@ impl<C: Callers> Waiters<C> {
                 (Reader::Client(waiter), _) => callers.released(waiter, outcome.clone()),
                 (Reader::Handover(waiter), _) => callers.released(waiter, Ok(())),
                 (Reader::Gate(number), _) => self.done.push(Done::GateBarrier(number, outcome.clone())),
+                (Reader::FirstMark(number), _) => {
+                    self.done.push(Done::FirstMarkBarrier(number, outcome.clone()))
+                }
                 (Reader::Publish, _) => self.done.push(Done::PublishBarrier(outcome.clone())),
                 (Reader::Inheritance(end), Ok(()) | Err(Failure::Unsupported(_))) => {
                     self.done.push(Done::InheritanceBarrier(end))
@@ -351,6 +357,7 @@ impl<C: Callers> Waiters<C> {
         while let Some((_, who)) = self.deadlines.pop_front() {
             self.fail(who, Failure::Stopped, callers);
         }
+        assert!(self.is_empty() && self.requests.is_empty(), "every client gets an outcome");
     }
 
     fn fail(&mut self, who: WaitId, failure: Failure, callers: &mut C) {

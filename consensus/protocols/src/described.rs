@@ -56,11 +56,13 @@ describe! {
     paxos::Paxos = "paxos",
     "Basic Paxos: no leader, every member proposes; two round trips for each decision" {
         const COORDINATOR: Coordinator = Coordinator::Majority;
+        const RECOVERS_LAST: bool = true;
     }
 
     pbft::Pbft = "pbft",
     "PBFT: tolerates Byzantine faults in fewer than a third of the members; a client still trusts the member it talks to" {
         const CHANGES_MEMBERS: bool = false;
+        const RECOVERS_LAST: bool = true;
 
         /// All replicas beyond a quorum: f, and one more for some n that are not 3f + 1.
         fn losses_max(members: usize) -> usize {
@@ -79,6 +81,7 @@ describe! {
     causal::Causal = "causal",
     "causal broadcast: every member accepts writes alone, and all converge once they have received every write" {
         const ORDER: Order = Order::Causal;
+        const RECOVERS_LAST: bool = true;
         const COORDINATOR: Coordinator = Coordinator::Anyone;
 
         /// Each replica works alone.

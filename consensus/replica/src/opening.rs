@@ -61,6 +61,13 @@ impl Opener {
         self.ask_at
     }
 
+    /// The protocol that was asked for the read barrier is gone.
+    pub(crate) fn ask_again(&mut self) {
+        if self.state == Opening::Closed {
+            *self = Opener::new();
+        }
+    }
+
     /// Everything up to the read barrier is applied.
     pub(crate) fn confirmed(&mut self) {
         self.state = Opening::UpToDate;

@@ -76,6 +76,21 @@ kinds! {
     Decay "decay" "Files are damaged on any number of replicas, but one copy of each entry is left.",
     ReadError "read-error" "Sectors of any file become unreadable, and values are damaged while members run. A copy is left.",
     NearlyFull "nearly-full" "A disk, or the data volume beside the log's, has little room for a while.",
+    Rollback "rollback" "An older copy of a data directory is put back.",
+    LateMount "late-mount" "A founder starts without its volume, also after the cluster has grown.",
+    Clone "clone" "A copy of a data directory is started elsewhere, while its member runs.",
+    MissedRestore "missed-restore" "A backup is restored on all members but one.",
+}
+
+pub(crate) const ACCIDENTS: [FaultKind; 4] =
+    [FaultKind::Rollback, FaultKind::LateMount, FaultKind::Clone, FaultKind::MissedRestore];
+
+impl FaultKind {
+    /// Whether it is an operator's accident with a data directory.
+    #[must_use]
+    pub fn is_accident(self) -> bool {
+        ACCIDENTS.contains(&self)
+    }
 }
 
 /// A set of kinds.
@@ -108,6 +123,10 @@ impl FaultSet {
     #[must_use]
     pub fn has(self, kind: FaultKind) -> bool {
         self.0 & (1 << kind as u64) != 0
+    }
+
+    pub(crate) fn has_accident(self) -> bool {
+        ACCIDENTS.iter().any(|kind| self.has(*kind))
     }
 
     /// The kinds, in order.
@@ -292,6 +311,8 @@ pub enum Fault {
     ReadError { draw: u64, down: Duration },
     /// A configuration change.
     Members { draw: u64 },
+    /// An accident with a data directory; the kind says which.
+    Accident { target: Target, lasts: Duration, draw: u64 },
     /// A transfer of leadership.
     Transfer { draw: u64 },
     /// All connections from and to a member close.

@@ -91,7 +91,21 @@ impl<O> Plan<O> {
     /// Whether the members may change in this run.
     #[must_use]
     pub fn changes_members(&self) -> bool {
-        self.faults.has(FaultKind::Members) || self.faults.has(FaultKind::Growth) || self.replaces_wiped()
+        self.faults.has(FaultKind::Members)
+            || self.faults.has(FaultKind::Growth)
+            || self.replaces_wiped()
+            || self.has_accidents()
+    }
+
+    /// Whether operators have accidents with data directories in this run.
+    #[must_use]
+    pub fn has_accidents(&self) -> bool {
+        self.faults.has_accident()
+    }
+
+    /// The number of voters that a growing cluster reaches.
+    pub(crate) fn grown_voters(&self) -> usize {
+        3 + 2 * (self.keys as usize % 2)
     }
 
     /// Whether disks are wiped in this run, and their members replace themselves.

@@ -15,7 +15,8 @@ pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
     // The more kinds a seed has, the rarer each: a cluster that never decides anything shows little.
     let crowding = (plan.faults.kinds().count() as u32).saturating_sub(4).max(4);
     for kind in FaultKind::ALL.iter().copied() {
-        if matches!(kind, FaultKind::Decay | FaultKind::ReadError | FaultKind::NearlyFull)
+        if (matches!(kind, FaultKind::Decay | FaultKind::ReadError | FaultKind::NearlyFull)
+            || kind.is_accident())
             && !plan.faults.has(kind)
         {
             continue;
@@ -30,6 +31,7 @@ pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
             matches!(kind, FaultKind::CrashPoint | FaultKind::Members | FaultKind::Transfer | FaultKind::Rot);
         let pace = plan.election * (1 + rng.below(16) as u32) / if often { 2 } else { 1 };
         let pace = match kind {
+            FaultKind::Rollback | FaultKind::LateMount => (pace / 4).min(plan.safety / 6),
             FaultKind::Growth => plan.election,
             FaultKind::Decay | FaultKind::ReadError => pace.min(plan.safety / 4),
             FaultKind::Members | FaultKind::Transfer | FaultKind::OlderRelease => pace,
@@ -168,10 +170,14 @@ pub(crate) fn fault<O>(kind: FaultKind, rng: &mut Rng, plan: &Plan<O>) -> Option
         FaultKind::ZeroedEnd => harm(rng, Damage::ZeroedEnd),
         FaultKind::Reset => Some(Fault::Reset { target }),
         FaultKind::FalseHint => Some(Fault::FalseHint { target: Target::Leader(draw), lasts: down }),
-        FaultKind::Growth => Some(Fault::Grow { voters: 3 + 2 * (plan.keys as usize % 2), draw }),
+        FaultKind::Growth => Some(Fault::Grow { voters: plan.grown_voters(), draw }),
         FaultKind::OlderRelease if rng.chance(0.4) => Some(Fault::NewCommand { draw }),
         FaultKind::OlderRelease => Some(Fault::Upgrade { target, may_roll_back: rng.chance(0.3), down }),
+        FaultKind::Rollback | FaultKind::LateMount | FaultKind::Clone => {
+            Some(Fault::Accident { target, lasts, draw })
+        }
         FaultKind::Bandwidth
+        | FaultKind::MissedRestore
         | FaultKind::MissingHint
         | FaultKind::Delay
         | FaultKind::Loss

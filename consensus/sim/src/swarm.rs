@@ -12,7 +12,7 @@ pub use synod_node::Detection;
 use synod_node::manages_members;
 
 use crate::family::{Clocks, Family, Finality};
-use crate::faults::{Cue, FaultKind, FaultSet, Planned};
+use crate::faults::{ACCIDENTS, Cue, FaultKind, FaultSet, Planned};
 use crate::mutants;
 use crate::network::{LinkOrder, Rates};
 pub use crate::plan::{Changes, Plan, PlanOf, WORKLOADS};
@@ -110,7 +110,7 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
     // One seed in eight has no faults, one in eight has all; the others draw each kind with even odds.
     let mood = rng.below(8);
     let mut faults = FaultSet::NONE;
-    for kind in FaultKind::ALL {
+    for kind in FaultKind::ALL.iter().filter(|kind| !kind.is_accident()) {
         let drawn = match mood {
             0 => false,
             // It excludes the loss of members, so it is not in every seed with all faults.
@@ -125,6 +125,10 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
         }
     }
 
+    // Under proof of work, competing histories and lost disks are part of the protocol.
+    if mood > 0 && wishes.liars.is_none() && F::finality(&options) != Finality::Probable {
+        faults = with_accidents(faults, wishes.faults, seed);
+    }
     let has_one_history = F::ORDER == Order::Total && F::finality(&options) == Finality::Certain;
     if !has_one_history {
         faults = faults.without(FaultKind::OlderRelease);
@@ -179,7 +183,7 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
     let victims = match (liars.is_empty(), faults.has(FaultKind::Members) || faults.has(FaultKind::Growth)) {
         // A repair may need an answer from every voter.
         _ if faults.has(FaultKind::Decay) || faults.has(FaultKind::ReadError) => liars.clone(),
-        (true, false) => victims,
+        (true, false) if !faults.has_accident() => victims,
         _ => liars.clone(),
     };
     let mut plan = Plan {
@@ -238,6 +242,27 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
         });
     }
     Ok(plan)
+}
+
+/// Adds accidents to one seed in five, or to most seeds if the members never change. They exclude some faults: a member can
+/// be shown to have a wrong directory only by peers that have known it, and have kept their own.
+fn with_accidents(faults: FaultSet, allowed: FaultSet, seed: u64) -> FaultSet {
+    let excluded = [
+        FaultKind::Members,
+        FaultKind::OlderRelease,
+        FaultKind::Byzantine,
+        FaultKind::ReadError,
+        FaultKind::Decay,
+        FaultKind::Wipe,
+    ];
+    let mut rng = Rng::new(crate::machine::mix(4, seed));
+    let has_turn = rng.chance(0.2)
+        || !allowed.has(FaultKind::Members)
+            && !faults.has(FaultKind::Decay)
+            && !faults.has(FaultKind::ReadError);
+    let drawn = ACCIDENTS.into_iter().filter(|kind| rng.chance(0.6) && has_turn && allowed.has(*kind));
+    let faults = drawn.fold(faults, FaultSet::with);
+    if faults.has_accident() { excluded.into_iter().fold(faults, FaultSet::without) } else { faults }
 }
 
 fn usual_nodes(rng: &mut Rng, low: u64, high: u64) -> u64 {
@@ -321,7 +346,7 @@ pub fn long_life<F: Family, S: Subject>(
         FaultKind::Decay,
         FaultKind::ReadError,
     ];
-    plan.faults = for_short_runs.into_iter().fold(FaultSet::all(), FaultSet::without);
+    plan.faults = for_short_runs.into_iter().chain(ACCIDENTS).fold(FaultSet::all(), FaultSet::without);
     plan.changes = Changes::Direct;
     plan.is_automatic = manages_members::<F::Protocol>() && F::finality(&plan.options) == Finality::Certain;
     // Beats would multiply the events of a year.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use synod_core::{Level, NodeId};
@@ -12,9 +11,6 @@ use synod_node::KnownPeers;
 
 const NAME: &str = "node.json";
 const FORMAT: u64 = 1;
-
-/// More commands than one run can propose. Used only when the clock has gone back.
-const RUN_COMMANDS: u64 = 1 << 48;
 
 /// The content of the file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -69,12 +65,6 @@ impl NodeFile {
             () => return Ok(Some(found)),
         };
         Err(format!("{} {difference}", directory.display()))
-    }
-
-    /// Reserves the command numbers of a new run. No run proposes more than one command in a nanosecond.
-    pub(crate) fn begin_run(&mut self) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64;
-        self.first_number = if now > self.first_number { now } else { self.first_number + RUN_COMMANDS };
     }
 
     pub(crate) fn peers(&self) -> KnownPeers {

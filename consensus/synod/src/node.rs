@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use synod_core::{Described, NodeId};
 use tokio::sync::{oneshot, watch};
 
-use crate::engine::{Edit, Engine, Failure, Guard, MemberChange, PAYLOAD_BYTES_MAX};
+use crate::engine::{self, Edit, Engine, Failure, Guard, MemberChange, PAYLOAD_BYTES_MAX, Stop};
 use crate::protocol::Raft;
 use crate::replicated::{Applied, Replicated, State};
 use crate::start::{self, Writer};
@@ -96,6 +96,7 @@ impl<S: StateMachine> Node<S> {
                 let event_loop = event_loop.map_err(|error| error.to_string())?;
                 // As a task, so that it takes turns with the connections.
                 match tokio::spawn(event_loop).await {
+                    Ok(Err(engine::Error::Stop(Stop::Excluded(why)))) => Err(start::with_remedy(why)),
                     Ok(ended) => ended.map_err(|error| error.to_string()),
                     Err(panic) => Err(panic.to_string()),
                 }
@@ -264,7 +265,8 @@ impl<S: StateMachine> Node<S> {
     /// Waits until the node has stopped.
     ///
     /// # Errors
-    /// [`Error::Stopped`] if it was removed, its disk has failed, or the state machine has panicked.
+    /// [`Error::Stopped`] if it was removed or is on another history than its cluster, its disk has failed, or
+    /// the state machine has panicked.
     pub async fn stopped(&self) -> Result<(), Error> {
         self.0.ended.clone().wait().await.map_err(Error::Stopped)
     }

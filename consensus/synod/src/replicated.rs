@@ -11,7 +11,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use synod_core::{
-    Audience, Command, Frozen, Index, Machine, Managed, MemberAttributes, NodeCommand, SnapshotRef,
+    Audience, Command, Frozen, Index, Level, Lineage, Machine, Managed, MemberAttributes, NodeCommand,
+    SnapshotRef, Wire,
 };
 use synod_node::Application;
 
@@ -21,6 +22,9 @@ use crate::{BoxError, RequestId, StateMachine, decode, encode};
 /// The first bytes of a snapshot, with the version of its format.
 const MAGIC: &[u8] = b"synod-state 1\n";
 
+/// The same for a history with an identity, whose lineage comes first.
+const MAGIC_LINEAGE: &[u8] = b"synod-state 2\n";
+
 /// The beginning of a command. New variants go at the end.
 #[derive(Serialize, Deserialize)]
 enum Header {
@@ -29,6 +33,7 @@ enum Header {
     Noop,
     Publish(u64, Attributes),
     Forget(u64),
+    Mark(u64),
 }
 
 /// A member's name, client URLs and peer URLs.
@@ -58,6 +63,7 @@ pub(crate) struct State<S> {
     pub(crate) machine: S,
     pub(crate) members: BTreeMap<u64, MemberAttributes>,
     sessions: Sessions,
+    lineage: Lineage,
 }
 
 /// The state, behind a lock that it shares with readers.
@@ -69,6 +75,7 @@ impl<S: StateMachine> Replicated<S> {
             machine,
             members: BTreeMap::new(),
             sessions: Sessions::default(),
+            lineage: Lineage::default(),
         })))
     }
 
@@ -90,12 +97,16 @@ impl<S: StateMachine> Replicated<S> {
 }
 
 impl<S: StateMachine> State<S> {
-    fn apply(&mut self, payload: &[u8]) -> Result<Applied<S::Reply>, BoxError> {
-        let (header, command) = postcard::take_from_bytes(payload)?;
+    fn apply(&mut self, at: Index, logged: &Command) -> Result<Applied<S::Reply>, BoxError> {
+        let (header, command) = postcard::take_from_bytes(&logged.payload)?;
+        match header {
+            Header::Mark(number) => self.lineage.add_mark(at, number, 0),
+            _ => self.lineage.add_command(at, logged),
+        }
         match header {
             Header::Apply => return Ok(Applied::Reply(self.machine.apply(decode(command)?))),
             Header::ApplyOnce(id) => return self.apply_once(id, command),
-            Header::Noop => {}
+            Header::Noop | Header::Mark(_) => {}
             Header::Publish(id, member) => _ = self.members.insert(id, attributes(member)),
             Header::Forget(id) => _ = self.members.remove(&id),
         }
@@ -115,13 +126,23 @@ impl<S: StateMachine> State<S> {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-        let snapshot =
-            snapshot.strip_prefix(MAGIC).ok_or("it was written by another program or a later release")?;
+        let (lineage, snapshot) = match snapshot.strip_prefix(MAGIC_LINEAGE) {
+            Some(rest) => {
+                let (lineage, rest) = postcard::take_from_bytes::<Vec<u8>>(rest)?;
+                (Some(Wire::decode_all(lineage.into())?), rest)
+            }
+            None => (
+                None,
+                snapshot.strip_prefix(MAGIC).ok_or("it was written by another program or a later release")?,
+            ),
+        };
         let ((members, sessions), own): ((Vec<(u64, Attributes)>, _), _) =
             postcard::take_from_bytes(snapshot)?;
         self.members = members.into_iter().map(|(id, member)| (id, attributes(member))).collect();
         self.sessions = sessions;
-        self.machine.restore(own)
+        self.machine.restore(own)?;
+        self.lineage = lineage.into();
+        Ok(())
     }
 }
 
@@ -130,7 +151,7 @@ impl<S: StateMachine> Machine for Replicated<S> {
     type Frozen = Snapshot;
 
     fn apply(&mut self, at: Index, command: &Command, _: Audience) -> Self::Reply {
-        self.0.lock().apply(&command.payload).unwrap_or_else(|error| {
+        self.0.lock().apply(at, command).unwrap_or_else(|error| {
             tracing::error!(index = at.0, %error, "cannot decode a command; it may come from a later version of this program");
             Applied::Unknown
         })
@@ -144,7 +165,11 @@ impl<S: StateMachine> Machine for Replicated<S> {
         let state = self.0.lock();
         let members: Vec<_> =
             state.members.iter().map(|(id, member)| (*id, stored(member.clone()))).collect();
-        Snapshot([MAGIC.into(), encode(&(members, &state.sessions)).into(), state.machine.snapshot().into()])
+        let start = match state.lineage.saved() {
+            Some(lineage) => [MAGIC_LINEAGE, &encode(&lineage.to_bytes().to_vec())].concat().into(),
+            None => MAGIC.into(),
+        };
+        Snapshot([start, encode(&(members, &state.sessions)).into(), state.machine.snapshot().into()])
     }
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
@@ -166,11 +191,20 @@ impl<S> Managed for State<S> {
         &self.members
     }
 
+    fn lineage(&self) -> Option<&Lineage> {
+        Some(&self.lineage)
+    }
+
+    fn level_in_use(&self) -> Level {
+        if self.lineage.saved().is_some() { Level::HISTORIES } else { Level::UNANNOUNCED }
+    }
+
     fn encode(command: NodeCommand) -> Bytes {
         let header = match command {
             NodeCommand::Noop => Header::Noop,
             NodeCommand::Publish(id, member) => Header::Publish(id.0, stored(member)),
             NodeCommand::Forget(id) => Header::Forget(id.0),
+            NodeCommand::Mark(number) => Header::Mark(number),
         };
         encode(&header).into()
     }

@@ -10,11 +10,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use synod_core::{Described, MemberAttributes, Members, NodeId, Order};
 use synod_net::{Address, Listener, PeerListener, PeerSecurity};
-use synod_wal::{Log, LogOptions, RealDisk};
+use synod_node::{Arrival, Past, PeerReport, RunError};
+use synod_wal::RealDisk;
 use tokio::sync::oneshot;
 
 use crate::directory::NodeFile;
-use crate::engine::{self, AppliedFile, Engine, Failure, Job, KnownPeers, Pages, Parts, Service, Settings};
+use crate::engine::{
+    self, ArrivalPort, Directory, DirectoryError, DirectoryState, Engine, Exclusion, Failure, Job,
+    KnownPeers, OpenedDirectory, Pages, Parts, Service, Settings,
+};
 use crate::replicated::{Applied, Replicated, State};
 use crate::{Config, Error, StateMachine};
 
@@ -92,28 +96,40 @@ pub(crate) async fn open<P: Described + Send + 'static, S: StateMachine>(
             directory.display()
         ))
     };
-    if found.is_none() && has_run_before(id, cluster, &founders, &security).await {
-        return Err(lost());
-    }
-    // Opening would create an empty log, which the next start would accept.
-    if found.is_some() && !synod_wal::has_log(&disk).map_err(Error::start)? {
-        return Err(lost());
-    }
-    let on_damage =
-        synod_wal::OnDamage::among::<P>(found.as_ref().map_or(0, |file| file.peers().addresses.len()));
-    let options = LogOptions {
-        on_damage,
-        synced_before: AppliedFile::synced_before(directory),
-        ..LogOptions::default()
+    let identity =
+        synod_net::Identity { me: id, cluster, protocol: P::NAME, addresses: vec![own.clone()], security };
+    settings.founders_digest = founders_digest(&founders);
+    let has_log = synod_wal::has_log(&disk).map_err(Error::start)?;
+    let reports = match found {
+        Some(_) if !has_log => return Err(lost()),
+        Some(_) => Vec::new(),
+        None if founders.keys().eq([&id.0]) => {
+            ArrivalPort::listen(identity.clone(), vec![listen(config, &own)?], settings.founders_digest).await
+        }
+        None => ask_founders(&identity, &founders).await,
     };
-    let identity = synod_wal::Identity { cluster, node: id };
-    let (log, recovery) = Log::open(Arc::new(disk), identity, options).map_err(Error::start)?;
-    recovery.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    if Arrival::choose(Past::MustCreate, &reports) == Arrival::Refuse {
+        return Err(lost());
+    }
+    let state = if found.is_some() { DirectoryState::Used } else { DirectoryState::New };
     let mut file = found.unwrap_or(new);
-    file.begin_run();
+    let locked = Directory {
+        disk: Arc::new(disk),
+        path: directory,
+        identity: synod_wal::Identity { cluster, node: id },
+        state,
+        members: file.peers().addresses.len(),
+    };
+    let OpenedDirectory { log, applied, found, run } =
+        locked.open::<P>(|_| ()).map_err(|error| match error {
+            DirectoryError::LostLog => lost(),
+            DirectoryError::Run(RunError::Excluded(why)) => Error::Start(with_remedy(why)),
+            error => Error::start(error),
+        })?;
+    settings.run = Some(run);
+    file.first_number = engine::first_command_number(file.first_number);
     let unwritable = |error| Error::start(format!("cannot write to {}: {error}", directory.display()));
     file.save(directory).map_err(unwritable)?;
-    let (applied, noted) = AppliedFile::open(directory, log.next_sequence()).map_err(unwritable)?;
 
     let urls = vec![own.to_string()];
     settings.attributes =
@@ -123,7 +139,7 @@ pub(crate) async fn open<P: Described + Send + 'static, S: StateMachine>(
     let parts = Parts::<P, _> {
         name: id.0.to_string(),
         listeners: vec![listen(config, &own)?],
-        identity: synod_net::Identity { me: id, cluster, protocol: P::NAME, addresses: vec![own], security },
+        identity,
         pages: pages(cluster, machine.0.clone()),
         config: synod_core::Config {
             id,
@@ -136,7 +152,7 @@ pub(crate) async fn open<P: Described + Send + 'static, S: StateMachine>(
         log,
         applied,
         directories: vec![directory.clone()],
-        found: engine::recovered::<P>(recovery, noted).map_err(Error::start)?,
+        found,
         machine,
         service: Library { directory: directory.clone(), file, machine: std::marker::PhantomData },
         slow_apply: SLOW_APPLY,
@@ -148,6 +164,19 @@ pub(crate) async fn open<P: Described + Send + 'static, S: StateMachine>(
 fn cluster_id(name: &str, founders: &BTreeMap<u64, Address>) -> u64 {
     let ids: Vec<u8> = founders.keys().flat_map(|id| id.to_le_bytes()).collect();
     u64::from(crc32c::crc32c(name.as_bytes())) << 32 | u64::from(crc32c::crc32c(&ids))
+}
+
+/// The cluster ID is in stored files, so it cannot depend on the addresses.
+fn founders_digest(founders: &BTreeMap<u64, Address>) -> u64 {
+    let addresses: Vec<String> = founders.values().map(Address::authority).collect();
+    crc32c::crc32c(addresses.join(",").as_bytes()).into()
+}
+
+/// Why a node has stopped permanently, and what to do.
+pub(crate) fn with_remedy(why: Exclusion) -> String {
+    format!(
+        "{why}. Its files are kept. Put its newest data directory back; or remove it from the cluster, and add a node with a new ID"
+    )
 }
 
 /// Sets those options that the protocol has.
@@ -190,17 +219,19 @@ fn pages<S: StateMachine>(cluster: u64, state: Arc<Mutex<State<S>>>) -> Pages {
     })
 }
 
-/// Whether a founder that is up knows this node to have run.
-async fn has_run_before(
-    id: NodeId,
-    cluster: u64,
-    founders: &BTreeMap<u64, Address>,
-    security: &PeerSecurity,
-) -> bool {
+/// What the founders that are up know of this node.
+async fn ask_founders(identity: &synod_net::Identity, founders: &BTreeMap<u64, Address>) -> Vec<PeerReport> {
+    let synod_net::Identity { me: id, cluster, security, .. } = identity;
     let path = format!("{STARTED_PAGE}?cluster={cluster}&id={}", id.0);
     let others = founders.iter().filter(|(other, _)| **other != id.0);
     let asking = others
         .map(|(_, address)| tokio::time::timeout(ASK_MAX, synod_net::http::get(address, &path, security)));
     let answers = futures_util::future::join_all(asking).await;
-    answers.into_iter().flatten().flatten().any(|(status, body)| status == 200 && body == "true")
+    answers
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter(|(status, body)| *status == 200 && body == "true")
+        .map(|_| PeerReport::HasRun)
+        .collect()
 }

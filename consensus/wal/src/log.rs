@@ -540,6 +540,12 @@ impl Log {
         self.statistics
     }
 
+    /// The disk that it is on.
+    #[must_use]
+    pub fn disk(&self) -> Arc<dyn Disk> {
+        self.disk.clone()
+    }
+
     /// The error that ended the log, if any.
     #[must_use]
     pub fn fatal(&self) -> Option<&LogError> {

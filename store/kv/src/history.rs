@@ -232,6 +232,7 @@ impl Builder {
         }
         let mut store = Store::new();
         store.become_state(State {
+            lineage: None,
             mvcc,
             leases,
             alarms: rest.alarms,

@@ -5,7 +5,7 @@
 
 use synod_core::{Level, WireError};
 
-use crate::op_wire::{AUTH, SIGNED};
+use crate::op_wire::{AUTH, MARK, SIGNED};
 use crate::{OpError, Store};
 
 /// The level that the command with this payload needs. Some releases that announce no level know users, but they cannot
@@ -14,6 +14,7 @@ use crate::{OpError, Store};
 pub fn of_command(payload: &[u8]) -> Level {
     match payload.first() {
         Some(&(AUTH | SIGNED)) => Level::USERS,
+        Some(&MARK) => Level::HISTORIES,
         _ => Level::UNANNOUNCED,
     }
 }
@@ -22,7 +23,13 @@ impl Store {
     /// The highest level of a command that has changed this state.
     #[must_use]
     pub fn level(&self) -> Level {
-        if self.auth().is_unused() { Level::UNANNOUNCED } else { Level::USERS }
+        if self.lineage.saved().is_some() {
+            Level::HISTORIES
+        } else if self.auth().is_unused() {
+            Level::UNANNOUNCED
+        } else {
+            Level::USERS
+        }
     }
 }
 

@@ -29,6 +29,8 @@ const SET_QUOTA: u8 = 11;
 const ONCE: u8 = 14;
 pub(crate) const AUTH: u8 = 15;
 pub(crate) const SIGNED: u8 = 16;
+/// A mark of the history, which is no operation: only a member itself proposes it.
+pub(crate) const MARK: u8 = 17;
 
 // The tags of a [`ClientRequest`].
 const OP: u8 = 0;

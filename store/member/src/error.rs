@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use synod::engine::{self, Stop};
+use synod::engine::{self, Exclusion, Stop};
 use synod_replica::Halt;
 
 /// An error of the data directory.
@@ -76,6 +76,14 @@ pub enum MemberError {
         "this member was removed from the cluster: its data can no longer be used; to rejoin, add it again with an empty data directory"
     )]
     Removed,
+    /// The data directory must not be used again.
+    #[error(
+        "{0}. Its files are kept; `synod recover` reads them. If its volume is not mounted, mount it. Otherwise replace the member: start it with --auto-replace, or remove it and add it again with an empty data directory"
+    )]
+    Excluded(Exclusion),
+    /// The node has stopped, and the data directory is as usable as before.
+    #[error("{0}")]
+    Stopped(Stop),
     /// The cluster to join is unreachable, or does not know this member.
     #[error("{0}")]
     Join(String),
@@ -129,6 +137,8 @@ impl From<engine::Error> for MemberError {
         match error {
             engine::Error::Stop(Stop::Removed) => MemberError::Removed,
             engine::Error::Stop(Stop::Halted(halt)) => halt.into(),
+            engine::Error::Stop(Stop::Excluded(why)) => MemberError::Excluded(why),
+            engine::Error::Stop(stop) => MemberError::Stopped(stop),
             engine::Error::Disk(why) => MemberError::Disk(why),
             engine::Error::Record { number, error } => MemberError::Record { number, error },
             engine::Error::Thread(error) => MemberError::Start(error),

@@ -1,8 +1,8 @@
 //! Who a member is: as its data directory says, or before its first start, as its flags say.
 
 use std::collections::BTreeMap;
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use synod::engine::first_command_number;
 use synod_core::NodeId;
 use synod_front::values::Address;
 
@@ -41,7 +41,7 @@ impl Membership {
                 found.protocol,
             )));
         }
-        found.first_number = number_after(found.first_number);
+        found.first_number = first_command_number(found.first_number);
         Ok(found)
     }
 
@@ -81,7 +81,10 @@ impl Membership {
 
     /// This identity with command numbers beyond those of runs that it does not know of.
     pub(crate) fn after_unknown_runs(self) -> Membership {
-        Membership { first_number: number_after(self.first_number) + UNKNOWN_RUNS * NUMBERS_PER_RUN, ..self }
+        Membership {
+            first_number: first_command_number(self.first_number) + UNKNOWN_RUNS * NUMBERS_PER_RUN,
+            ..self
+        }
     }
 
     /// Whether the ID of the cluster, or of an initial member, is the one for this token.
@@ -110,7 +113,7 @@ impl Membership {
             founders,
             peers,
             joined: true,
-            first_number: number_after(0),
+            first_number: first_command_number(0),
             ..Membership::from_flags(settings)
         }
     }
@@ -136,13 +139,6 @@ impl Membership {
             was_known: false,
         }
     }
-}
-
-/// The first command number of a run, when earlier ones may have used numbers from `last` on: usually the clock, or the
-/// last run's number if the clock went back.
-fn number_after(last: u64) -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
-    (now << 20).max(last + NUMBERS_PER_RUN)
 }
 
 #[cfg(test)]
@@ -176,10 +172,7 @@ mod tests {
             (again.cluster, again.member, &again.founders),
             (configured.cluster, configured.member, &configured.founders)
         );
-        assert!(
-            again.first_number >= configured.first_number + NUMBERS_PER_RUN,
-            "numbers are never used twice"
-        );
+        assert!(again.first_number > configured.first_number, "numbers are never used twice");
         assert!(again.differences(&settings(data_dir.path(), &[])).is_empty());
         assert!(
             again

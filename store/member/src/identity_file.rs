@@ -11,6 +11,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use synod_core::Level;
+use synod_core::repair::is_damage;
 use synod_core::{Members, NodeId};
 use synod_front::values::Address;
 
@@ -181,7 +182,8 @@ fn read(path: &Path) -> Result<Option<String>, DataDirError> {
         Ok(found) if found.len() > FILE_BYTES_MAX => return Err(damaged("it is too long")),
         Ok(_) => {}
     }
-    let bytes = fs::read(path).map_err(fail)?;
+    let bytes = fs::read(path)
+        .map_err(|error| if is_damage(&error) { damaged(&error.to_string()) } else { fail(error) })?;
     String::from_utf8(bytes).map(Some).map_err(|_| damaged("it is not text"))
 }
 

@@ -4,11 +4,12 @@
 //! member's name. Shutdown: transfer leadership, end streams, wait for requests in flight up to a limit, sync the log.
 //! A failure ends this member with one error, and no other member of the process.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use synod::engine::{self, AppliedFile, Detection, Parts, recovered};
+use synod::engine::{self, Detection, OpenedDirectory, Parts};
 use synod_core::Config;
 use synod_front::backend::{self, Backend, MemberInfo};
 use synod_front::http::{Front, Scope};
@@ -30,7 +31,7 @@ use tokio::task::JoinSet;
 use crate::config::Settings;
 use crate::listeners::{listen_all, listen_peers};
 
-use crate::error::{DataDirError, MemberError};
+use crate::error::MemberError;
 use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock};
 use crate::node::decoding::Decoding;
@@ -119,11 +120,14 @@ fn run(
     stopped: watch::Receiver<bool>,
 ) -> Result<(), MemberError> {
     let ready = Arc::new(Mutex::new(Some(ready)));
+    let has_run = Cell::new(false);
     let attempt = |loss| {
         let runtime =
             runtime::Builder::new_current_thread().enable_all().build().map_err(MemberError::Start)?;
         let (ready, stopped) = (ready.clone(), stopped.clone());
-        let outcome = settings.protocol.run(Serve { runtime: &runtime, settings, ready, stopped, loss });
+        let has_run = &has_run;
+        let outcome =
+            settings.protocol.run(Serve { runtime: &runtime, settings, ready, stopped, loss, has_run });
         // Only tasks without a result are left.
         runtime.shutdown_background();
         outcome
@@ -134,19 +138,30 @@ fn run(
         std::thread::sleep(REOPEN_AFTER);
         outcome = attempt(None);
     }
-    while let Err(loss @ MemberError::Halted(Halt::Unreadable { at })) = outcome {
-        std::thread::sleep(REOPEN_AFTER);
-        outcome = attempt(Some(loss));
-        // The same command again: no peer's state can replace this member's.
-        if matches!(outcome, Err(MemberError::Halted(Halt::Unreadable { at: again })) if again == at) {
-            break;
+    // A replacement that is refused ends with the same error again.
+    let mut may_apply = true;
+    let mut unreadable_at = None;
+    loop {
+        let was_running = has_run.take();
+        may_apply |= was_running;
+        let loss = match outcome {
+            // The same command again: no peer's state can replace this member's.
+            Err(loss @ MemberError::Halted(Halt::Unreadable { at })) if unreadable_at != Some(at) => {
+                unreadable_at = Some(at);
+                loss
+            }
+            // An operator has just removed it.
+            Err(MemberError::Removed) if ready.lock().is_none() => return outcome,
+            Err(loss) if may_apply && replace::may_replace(settings, &loss) => {
+                may_apply = false;
+                loss
+            }
+            outcome => return outcome,
+        };
+        if was_running {
+            std::thread::sleep(REOPEN_AFTER);
         }
-    }
-    match outcome {
-        // An operator has just removed it.
-        Err(MemberError::Removed) if ready.lock().is_none() => Err(MemberError::Removed),
-        Err(loss) if replace::may_replace(settings, &loss) => attempt(Some(loss)),
-        outcome => outcome,
+        outcome = attempt(Some(loss));
     }
 }
 
@@ -161,13 +176,15 @@ struct Serve<'a> {
     stopped: watch::Receiver<bool>,
     /// Why the data directory cannot be used, if an earlier attempt has shown that.
     loss: Option<MemberError>,
+    /// Set when the node has started.
+    has_run: &'a Cell<bool>,
 }
 
 impl Job for Serve<'_> {
     type Output = Result<(), MemberError>;
 
     fn run<P: Served>(self) -> Self::Output {
-        self.runtime.block_on(serve::<P>(self.settings, self.ready, self.stopped, self.loss))
+        self.runtime.block_on(serve::<P>(self.settings, self.ready, self.stopped, self.loss, self.has_run))
     }
 }
 
@@ -197,6 +214,7 @@ async fn serve<P: Served>(
     ready: Ready,
     mut stopped: watch::Receiver<bool>,
     loss: Option<MemberError>,
+    has_run: &Cell<bool>,
 ) -> Result<(), MemberError> {
     let (unreadable, loss) = match loss {
         Some(MemberError::Halted(halt @ Halt::Unreadable { .. })) => (Some(halt), None),
@@ -214,6 +232,9 @@ async fn serve<P: Served>(
         admitted = replace::prepare::<P>(settings, &security, loss) => admitted?,
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
     };
+    if admitted.is_none() {
+        joining::listen_if_only_founder(settings, &security).await?;
+    }
     let clients = listen_all(settings, "listen-client-urls", &settings.ports.clients, client_tls.as_ref())?;
     let port = clients.iter().find_map(|client| client.listener.port()).unwrap_or_default();
     let http = listen_all(settings, "listen-client-http-urls", &settings.ports.http, client_tls.as_ref())?;
@@ -230,7 +251,8 @@ async fn serve<P: Served>(
         },
     };
     let decoding = Decoding::default();
-    let OpenedStorage { membership, mut log, recovery, files } = open::<P>(settings, membership, &decoding)?;
+    let OpenedStorage { membership, directory, files } = open::<P>(settings, membership, &decoding)?;
+    let OpenedDirectory { mut log, applied, mut found, run } = directory;
     let _sealer = Sealer::start(&settings.name, &files).map_err(MemberError::Start)?;
     let machine = SharedMachine::new(P::ORDER, membership.member, files.clone(), decoding.clone());
     drop(lock);
@@ -240,8 +262,8 @@ async fn serve<P: Served>(
         cluster_id = format!("{:x}", membership.cluster),
         data_dir = %settings.data_dir.display(),
         protocol = membership.protocol,
-        records = recovery.records.len(),
-        snapshot = recovery.snapshot.as_ref().map_or(0, |snapshot| snapshot.at().0),
+        records = found.records.len(),
+        snapshot = found.snapshot.as_ref().map_or(0, |snapshot| snapshot.at.0),
         "starting a member"
     );
 
@@ -263,14 +285,7 @@ async fn serve<P: Served>(
         machine.store.write().keep_answers();
     }
     let config = Config { id: membership.member, members: founders, seed: membership.first_number, options };
-    let noting = |source| DataDirError::Io {
-        path: membership.paths.state.clone(),
-        action: "opening the file `applied`",
-        source,
-    };
-    let (applied_file, noted) =
-        AppliedFile::open(&membership.paths.state, log.next_sequence()).map_err(noting)?;
-    let mut found = recovered::<P>(recovery, noted)?;
+
     unreadable.map_or(Ok(()), |halt| distrust_state(&mut found, halt))?;
     recover::go_on_alone::<P>(settings, &membership, &mut log, &mut found).await?;
     let checked = P::check_found(&config.options, &found.records);
@@ -283,6 +298,8 @@ async fn serve<P: Served>(
             .map_err(|wrong| MemberError::Options(wrong.to_string()))?,
         promotes_learners: settings.auto_promote,
         scales: settings.auto_scale,
+        replaces_itself: settings.auto_replace,
+        run: Some(run),
         request_timeout: P::patience(&settings.protocol_flags) + timing.election_timeout * 2,
         attributes: Some(attributes(settings, &membership, port)),
         first_number: membership.first_number,
@@ -310,7 +327,7 @@ async fn serve<P: Served>(
         settings: node_settings,
         peers: known_peers(&membership),
         log,
-        applied: applied_file,
+        applied,
         directories: vec![
             membership.paths.state.clone(),
             settings.wal_dir.as_ref().unwrap_or(&membership.paths.log).clone(),
@@ -326,6 +343,7 @@ async fn serve<P: Served>(
         slow_apply: settings.observing.slow_apply,
     };
     let mut turning = tokio::spawn(node.engine().start(parts)?);
+    has_run.set(true);
     let (check, checked) = watch::channel(!settings.upkeep.corruption.at_start);
     let checking = async {
         if settings.upkeep.corruption.at_start && node.opened().await {

@@ -7,8 +7,9 @@ use synod_core::repair::{Condition, Salvage};
 use synod_core::{Members, Recovered, Time};
 use synod_kv::linked;
 use synod_kv::values::{Files, Options};
+use synod_node::RunError;
 use synod_replica::Halt;
-use synod_wal::{Identity, Log, LogOptions, OnDamage, RealDisk, Recovery, SnapshotFile};
+use synod_wal::{Identity, RealDisk, SnapshotFile};
 
 use crate::config::Settings;
 use crate::error::{DataDirError, MemberError};
@@ -17,13 +18,12 @@ use crate::layout::{self, log_move};
 use crate::node::decoding::Decoding;
 use crate::protocol::{OptionSources, Served};
 use crate::restore::FIRST;
-use synod::engine::AppliedFile;
+use synod::engine::{Directory, DirectoryError, DirectoryState, OpenedDirectory};
 
 /// The content of the data directory.
-pub(crate) struct OpenedStorage {
+pub(crate) struct OpenedStorage<P: Served> {
     pub(crate) membership: Membership,
-    pub(crate) log: Log,
-    pub(crate) recovery: Recovery,
+    pub(crate) directory: OpenedDirectory<P>,
     pub(crate) files: Arc<Files>,
 }
 
@@ -35,30 +35,24 @@ pub(crate) fn open<P: Served>(
     settings: &Settings,
     mut membership: Membership,
     decoding: &Decoding,
-) -> Result<OpenedStorage, MemberError> {
+) -> Result<OpenedStorage<P>, MemberError> {
     let paths = &membership.paths;
     paths.create()?;
     let locked = RealDisk::open(&paths.state)?;
     let log_dir = settings.wal_dir.as_ref().unwrap_or(&paths.log);
     log_move::run(&paths.log, log_dir)?;
-    // A restored member that has not run, and one that is to continue alone, have nobody to ask.
-    let has_peers =
-        membership.was_known && membership.restored_records.is_none() && !settings.force_new_cluster;
-    let on_damage = OnDamage::among::<P>(if has_peers { membership.addresses().len() } else { 0 });
-    // Opening would create an empty log, which a later start with the right --wal-dir would find in its way.
-    if membership.was_known && on_damage == OnDamage::Refuse && log_move::segments(log_dir)?.is_empty() {
-        return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
-    }
+    let state = match () {
+        () if !membership.was_known => DirectoryState::New,
+        () if membership.restored_records.is_some() => DirectoryState::Restored,
+        () if settings.force_new_cluster => DirectoryState::Forced,
+        () => DirectoryState::Used,
+    };
     let disk = paths.disk(locked, log_dir)?;
     for warning in disk.warnings() {
         tracing::warn!("{warning}");
     }
     let identity = Identity { cluster: membership.cluster, node: membership.member };
-    let options = LogOptions {
-        on_damage,
-        synced_before: AppliedFile::synced_before(&paths.state),
-        ..LogOptions::default()
-    };
+
     let unreadable =
         |source| DataDirError::Io { path: paths.state.clone(), action: "opening the values in", source };
     // Where peers may lie, members compare their snapshots byte for byte.
@@ -69,36 +63,42 @@ pub(crate) fn open<P: Served>(
     let files = Files::open(disk.clone(), Options { cache_bytes, are_linked, ..Options::default() })
         .map_err(unreadable)?;
     let ahead = |snapshot: &SnapshotFile| decoding.begin(snapshot.to_ref(), Some(files.clone()));
-    let (log, recovery) = Log::open_ahead(disk, identity, options, ahead)?;
-    if let Some(snapshot) = &recovery.snapshot {
-        match linked::announce(&snapshot.to_ref(), &files) {
+    let locked =
+        Directory { disk, path: &paths.state, identity, state, members: membership.addresses().len() };
+    let directory = locked.open::<P>(ahead).map_err(|error| explain(settings, error))?;
+    let found = &directory.found;
+
+    if let Some(snapshot) = &found.snapshot {
+        match linked::announce(snapshot, &files) {
             // The replica finds it too, and gets a peer's snapshot or stops.
             Err(error) if synod_core::repair::is_damage(&error) => {}
             announced => announced.map_err(unreadable)?,
         }
     }
-    for warning in &recovery.warnings {
-        tracing::warn!("{warning}");
-    }
-    if let Some(torn) = &recovery.torn {
-        tracing::info!(
-            file = torn.file,
-            offset = torn.offset,
-            "dropped an incomplete write from the last shutdown; it was never acknowledged"
-        );
-    }
-    if recovery.fresh && membership.was_known {
-        return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
-    }
     // A backup that is restored twice gives the same IDs, so they do not tell the earlier member's log from the new one.
     if let Some(records) = membership.restored_records.take()
-        && (recovery.records.len() != records
-            || recovery.snapshot.as_ref().map(SnapshotFile::at) != Some(FIRST))
+        && (found.records.len() != records
+            || found.snapshot.as_ref().map(|snapshot| snapshot.at) != Some(FIRST))
     {
         return Err(layout::mixed(&membership.paths.state).into());
     }
     membership.save()?;
-    Ok(OpenedStorage { membership, log, recovery, files })
+    Ok(OpenedStorage { membership, directory, files })
+}
+
+fn explain(settings: &Settings, error: DirectoryError) -> MemberError {
+    match error {
+        DirectoryError::LostLog => MemberError::LostLog(settings.data_dir.display().to_string()),
+        DirectoryError::Log(error) => error.into(),
+        DirectoryError::Record(error) => error.into(),
+        DirectoryError::Run(RunError::Excluded(why)) => MemberError::Excluded(why),
+        DirectoryError::Run(RunError::Io { path, source }) => {
+            DataDirError::Io { path: path.into(), action: "writing", source }.into()
+        }
+        DirectoryError::Io(path, source) => {
+            DataDirError::Io { path, action: "listing it or opening the file `applied`", source }.into()
+        }
+    }
 }
 
 /// The protocol's options; `now` is the current time of the replica.

@@ -118,7 +118,8 @@ fn places(name: &str, content: &[u8]) -> Vec<usize> {
 
 /// Whether a start does not need a file: `applied` and `outline` repeat the log, and `identity` has a copy.
 fn is_dispensable(file: &str) -> bool {
-    ["lock", "applied", "outline", "identity", "identity.copy"].contains(&file) || file.ends_with(".tmp")
+    ["lock", "applied", "outline", "runs", "peers", "identity", "identity.copy"].contains(&file)
+        || file.ends_with(".tmp")
 }
 
 /// A file truncated at any offset causes an error with its name, unless the removed part was empty.

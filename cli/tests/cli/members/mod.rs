@@ -2,6 +2,7 @@
 //! requests.
 
 mod absences;
+mod accidents;
 mod failover;
 mod leadership;
 mod repair;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use synod_core::Wire;
+use synod_node::Caller;
 use synod_tls::socket::Socket;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::oneshot;
@@ -90,7 +91,8 @@ async fn serve(
         Greeting::Http => return pages::answer(stream, buffer, shared.inbound.as_ref()).await,
         Greeting::Nothing => return Ok(()),
     };
-    if shared.inbound.intercept(&hello.greeting()) {
+    let caller = Caller { cluster: hello.from.cluster, to: hello.to, greeting: hello.greeting() };
+    if shared.inbound.intercept(&caller) {
         return Ok(());
     }
     let identity = &shared.identity;
@@ -103,6 +105,8 @@ async fn serve(
         // Without an answer the member is stopping.
         let Ok(admitted) = admitted.await else { return Ok(()) };
         objection = admitted.err().map(|rejection| rejection.to_string()).or(objection);
+    } else if caller.to == identity.me && caller.cluster != identity.cluster {
+        shared.inbound.other_cluster(caller.greeting);
     }
     if let Some(why) = objection {
         let addresses = hello.greeting().addresses;
@@ -176,7 +180,9 @@ async fn listen(
             let said: Vec<Address> = said.filter_map(|url| Address::parse("peer", url).ok()).collect();
             peer.links().into_iter().for_each(|link| link.peer_says(said.clone()));
         }
-        (peer.numbers.clone(), peer.is_wanted.subscribe())
+        let process = hello.greeting().credentials.map(|credentials| credentials.process);
+        peer.process.send_if_modified(|known| std::mem::replace(known, process) != process);
+        (peer.numbers.clone(), peer.process.subscribe())
     };
     tracing::info!(peer = %from, channel = ?hello.channel, "a peer has connected");
     let mut messages = Vec::new();

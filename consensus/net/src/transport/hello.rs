@@ -4,13 +4,13 @@
 //! which both log. The preamble begins with a byte that no HTTP request begins with, to tell the two apart on one port.
 //!
 //! Both announce their feature level where older releases ignore it: as one of the addresses of the `Hello`, and as the
-//! payload of the `Welcome`.
+//! payload of the `Welcome`. The credentials of the connecting member are another such address.
 
 use bytes::{Bytes, BytesMut};
 use synod_core::Level;
 use synod_core::wire::{Reader, put_bytes, put_u64};
 use synod_core::{NodeId, Wire, WireError};
-use synod_node::Greeting;
+use synod_node::{Credentials, Greeting};
 
 use crate::Address;
 
@@ -21,6 +21,9 @@ pub(super) const PREAMBLE: [u8; 8] = *b"\x93SYNOD\r\n";
 pub(super) const WIRE_VERSION: u64 = 1;
 
 const LEVEL_PREFIX: &str = "synod-level=";
+
+/// It is not UTF-8, so that no release takes it for an address.
+const CREDENTIALS_PREFIX: &[u8] = b"\xffcredentials ";
 
 /// Addresses in a `Hello`.
 pub(super) const ADDRESSES_MAX: u64 = 64;
@@ -105,6 +108,11 @@ pub(super) fn announcement() -> Bytes {
     format!("{LEVEL_PREFIX}{}", Level::CURRENT.0).into()
 }
 
+/// Credentials as an address of a `Hello`.
+pub(super) fn presented(credentials: Credentials) -> Bytes {
+    [CREDENTIALS_PREFIX, &credentials.to_bytes()].concat().into()
+}
+
 /// The level in such a text.
 pub(super) fn announced(text: &[u8]) -> Level {
     let number =
@@ -119,6 +127,11 @@ impl Hello {
         let addresses = texts().filter_map(|url| Address::parse("peer", url).ok());
         Greeting {
             from: self.from.member,
+            credentials: self.addresses.iter().find_map(|text| {
+                let encoded = text.slice_ref(text.strip_prefix(CREDENTIALS_PREFIX)?);
+                // A later release may append fields.
+                Credentials::decode(&mut Reader::new(encoded)).ok()
+            }),
             addresses: addresses.map(|address| address.to_string()).collect(),
             level: texts().map(|text| announced(text.as_bytes())).max().unwrap_or_default(),
         }

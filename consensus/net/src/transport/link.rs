@@ -11,7 +11,7 @@ use synod_core::Level;
 use synod_core::{NodeId, Rng, Wire};
 use synod_node::{LinkEvent, Rejection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
 use super::frame::{self, HELLO_BYTES_MAX, Kind};
@@ -30,6 +30,10 @@ const BEAT_BYTES_MAX: usize = 4 << 10;
 /// The first and the longest pause after a failed connection attempt.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// The longest pause if nothing answers at a peer's port. A member that starts there listens only briefly for peers that
+/// know more than its disk.
+const CLOSED_PORT_BACKOFF_MAX: Duration = Duration::from_millis(100);
 /// [`Link::dispatch`] writes queues up to this size itself, so that a full batch leaves before the last one is
 /// applied; a larger write would delay the member's own log.
 const DISPATCHED_BYTES_MAX: usize = 1 << 20;
@@ -264,7 +268,19 @@ pub(super) async fn run(link: Arc<Link>, identity: Identity, inbound: Arc<dyn In
                     LinkEnd::Lost(error) => error.to_string(),
                 }
             }
-            Ok(Err(error)) => error.to_string(),
+            Ok(Err(error)) => {
+                use io::ErrorKind::{
+                    ConnectionRefused, ConnectionReset, HostUnreachable, NotFound, UnexpectedEof,
+                };
+                let is_closed = matches!(
+                    error.kind(),
+                    ConnectionRefused | ConnectionReset | HostUnreachable | NotFound | UnexpectedEof
+                );
+                if is_closed && link.channel == Channel::Messages {
+                    backoff = backoff.min(CLOSED_PORT_BACKOFF_MAX);
+                }
+                error.to_string()
+            }
             Err(_) => format!("no connection within {CONNECT_MAX:?}"),
         };
         if link.channel == Channel::Beats {
@@ -292,6 +308,9 @@ async fn dial(
     address: &Address,
 ) -> io::Result<(PeerStream, Level)> {
     let mut stream = identity.security.dial(address).await?;
+    let (answer, credentials) = oneshot::channel();
+    inbound.credentials(link.to, answer);
+    let credentials = credentials.await.map_err(|_| io::Error::other("this member is stopping"))?;
     let hello = Hello {
         version: WIRE_VERSION,
         protocol: Bytes::from_static(identity.protocol.as_bytes()),
@@ -301,9 +320,10 @@ async fn dial(
         addresses: identity
             .addresses
             .iter()
-            .take(ADDRESSES_MAX as usize - 1)
+            .take(ADDRESSES_MAX as usize - 2)
             .map(|address| Bytes::from(address.to_string()))
             .chain([hello::announcement()])
+            .chain(credentials.map(hello::presented))
             .collect(),
     };
     let mut out = BytesMut::from(&PREAMBLE[..]);
@@ -321,6 +341,8 @@ async fn dial(
                 // Older releases send the same sentence, so it must not change.
                 if why == Rejection::Removed(identity.me).to_string() {
                     inbound.link(link.to, LinkEvent::Removed);
+                } else if why == Rejection::Duplicate(identity.me).to_string() {
+                    link.report(inbound, LinkEvent::Duplicate);
                 }
                 return Err(io::Error::other(format!("the peer refused: {}", String::from_utf8_lossy(&why))));
             }
@@ -330,7 +352,10 @@ async fn dial(
             None => {}
         }
         if stream.read_buf(&mut answer).await? == 0 {
-            return Err(io::Error::other("the peer closed the connection during the handshake"));
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the peer closed the connection during the handshake",
+            ));
         }
     }
 }

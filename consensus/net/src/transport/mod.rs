@@ -26,7 +26,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use parking_lot::{Mutex, RwLock};
 use synod_core::NodeId;
-use synod_node::{Greeting, LinkEvent, Rejection};
+use synod_node::{Caller, Credentials, Greeting, LinkEvent, Rejection};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -88,8 +88,16 @@ pub trait Inbound: Send + Sync + 'static {
     /// peer port, but awaited only if the method suits the path.
     fn page(&self, path: &str, query: &str) -> Option<PageFuture>;
     /// Offers a peer's greeting before any check. A process that is no member yet takes it, which closes the connection.
-    fn intercept(&self, _greeting: &Greeting) -> bool {
+    fn intercept(&self, _caller: &Caller) -> bool {
         false
+    }
+
+    /// A process of another cluster has dialled this member's ID; it is refused.
+    fn other_cluster(&self, _greeting: Greeting) {}
+
+    /// Gives the credentials for a connection to this peer.
+    fn credentials(&self, _to: NodeId, answer: oneshot::Sender<Option<Credentials>>) {
+        let _ = answer.send(None);
     }
     /// Further hosts that a peer's wildcard certificate may stand for.
     fn expected_hosts(&self) -> Vec<String> {
@@ -118,8 +126,8 @@ struct Peer {
     numbers: Arc<PeerNumbers>,
     /// The tasks of the links, which end when this is dropped.
     _tasks: JoinSet<()>,
-    /// Closes the peer's own connections when this is dropped.
-    is_wanted: watch::Sender<()>,
+    /// The peer's process that was admitted last. Its own connections close when this changes, or is dropped.
+    process: watch::Sender<Option<u64>>,
 }
 
 impl Peer {
@@ -190,8 +198,8 @@ impl Transport {
                 ));
             }
             let [talk, bulk, beats] = links;
-            let (beats, is_wanted) = (Beats::new(beats), watch::Sender::new(()));
-            peers.insert(id, Peer { talk, bulk, beats, numbers, _tasks: tasks, is_wanted });
+            let (beats, process) = (Beats::new(beats), watch::Sender::new(None));
+            peers.insert(id, Peer { talk, bulk, beats, numbers, _tasks: tasks, process });
         }
     }
 

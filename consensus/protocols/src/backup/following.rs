@@ -109,8 +109,9 @@ impl PrimaryBackup {
         if self.may_stray() {
             self.strays_at = Some(self.strays_at.map_or(index, |known| known.min(index)));
             self.ask_for_later_state(primary, out);
+        } else {
+            self.contradictions.report(primary, index, out);
         }
-        // Otherwise the primary contradicts a decision, and is ignored.
     }
 
     /// Asks for a snapshot beyond what this replica has applied.

@@ -133,6 +133,7 @@ pub struct PrimaryBackup {
     verified: Index,
     /// Whether to send an acknowledgement with the next flush.
     owes_replicated: bool,
+    contradictions: crate::flow::Contradictions,
     /// Where this replica's applied history was seen to differ from the primary's.
     strays_at: Option<Index>,
     /// The number of deliveries in this incarnation that a failover lost and undid.

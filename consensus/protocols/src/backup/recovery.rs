@@ -83,6 +83,7 @@ impl PrimaryBackup {
             delivered: state,
             verified: decided,
             owes_replicated: false,
+            contradictions: Default::default(),
             strays_at: None,
             lost: 0,
             snapshots: Snapshots::new(state),

@@ -55,10 +55,13 @@ impl Raft {
         }
         self.owes_appended = true;
         let needed = if self.lacks_snapshot() { self.log.base().index } else { self.commit.next() };
-        let contradicts = last.index <= self.commit && self.log.term_at(last.index) != Some(last.term);
-        if last.index < needed || contradicts {
+        if last.index < needed {
             return; // The log has all of it, or more.
         }
+        if last.index <= self.commit && self.log.term_at(last.index) != Some(last.term) {
+            return self.contradictions.report(from, last.index, out);
+        }
+
         if self.log.term_at(last.index) != Some(last.term) {
             self.disk.reset_to(Index::ZERO);
         }

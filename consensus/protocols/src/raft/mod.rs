@@ -108,6 +108,7 @@ pub struct Raft {
     verified: Index,
     /// Whether to send an Appended with the next flush.
     owes_appended: bool,
+    contradictions: crate::flow::Contradictions,
 
     clients: Clients<Term, NodeId>,
     snapshots: Snapshots<SnapshotBoundary>,

@@ -109,6 +109,7 @@ impl Raft {
             delivered: state,
             verified: commit,
             owes_appended: false,
+            contradictions: Default::default(),
             snapshots: Snapshots::new(state),
             clients: Clients::new(life),
             log: found.log,

@@ -144,10 +144,10 @@ impl Raft {
             let hint = self.log.last_of_term(previous.index, previous.term);
             return self.reject(from, previous.index, hint, out);
         }
-        // Ignores a leader that contradicts a committed entry.
+        // A leader that contradicts a committed entry is on another history, and is not followed.
         let committed = (known as usize).checked_sub(1).and_then(|place| entries.get(place));
         if committed.is_some_and(|entry| self.log.term_at(self.commit) != Some(entry.term)) {
-            return;
+            return self.contradictions.report(from, self.commit, out);
         }
         for (index, entry) in (previous.index.0 + 1..).zip(entries).skip(known as usize) {
             self.accept(Index(index), entry, out);

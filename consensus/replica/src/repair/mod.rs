@@ -20,6 +20,7 @@ use std::sync::Arc;
 pub(crate) use message::{Electorate, copies};
 pub use message::{Inventory, RepairMessage};
 use synod_core::outline::{Base, Entry, Epoch, Fact, Layout, Outline, Span};
+use synod_core::quorum::{Outcome, joint_vote};
 use synod_core::repair::Rules;
 use synod_core::{Index, Members, NodeId, SnapshotRef, Value};
 
@@ -141,6 +142,25 @@ impl Repair {
         repair
     }
 
+    /// The log may have lost more than its outline shows.
+    pub(crate) fn distrust_end(&mut self) {
+        (self.was_complete, self.is_outlined) = (false, false);
+        self.values.retain(|(at, _), _| *at <= self.applied);
+        self.find_missing();
+    }
+
+    /// Whether a voter is silent, while a leader and a quorum are whole: they have every committed entry then.
+    pub(crate) fn is_dispensable(&self) -> bool {
+        let answer_of = |id| self.answering().find(|(peer, _)| *peer == id).map(|(_, inventory)| inventory);
+        let is_whole = |id| Some(answer_of(id).is_some_and(|inventory| inventory.is_complete));
+        let configurations = self.configurations();
+        let mut voters =
+            configurations.iter().flat_map(|members| members.voters.iter().chain(&members.outgoing));
+        voters.any(|id| *id != self.me && answer_of(*id).is_none())
+            && self.answering().any(|(_, peer)| self.is_authority(peer))
+            && configurations.iter().all(|members| joint_vote(members, is_whole) == Outcome::Won)
+    }
+
     fn find_missing(&mut self) {
         let entries = self.outline.entries().filter(|_| self.is_outlined);
         self.missing = entries.filter(|id| !self.values.contains_key(id)).collect();
@@ -258,6 +278,7 @@ impl Repair {
             || base.epoch >= self.outline.last().0
             || self.peers.get(&from).is_some_and(|peer| self.is_authority(&peer.inventory));
         if is_current && self.state_needed().is_some_and(|needed| base.at >= needed) {
+            assert_eq!(snapshot.at, base.at, "the log begins where the snapshot ends");
             self.outline.rebase(self.rules.layout, base.clone());
             self.snapshot = Some((snapshot, base));
             self.find_missing();
@@ -279,6 +300,9 @@ impl Repair {
         if !self.is_outlined
             && let Ok(outline) = self.infer()
         {
+            let term = |outline| (self.rules.terms)(outline).current;
+            assert!(term(&outline) >= term(&self.outline), "a repair takes back no promise");
+            assert!(outline.life > self.outline.life, "a repaired replica is a new incarnation");
             (self.outline, self.is_outlined) = (outline, true);
             self.find_missing();
             self.fetch_from(from);
@@ -304,6 +328,10 @@ impl Repair {
             (Layout::Slots, theirs) => theirs.is_none(),
         };
         let dropped: Vec<Index> = self.missing.range(from..).filter(lacks).map(|(at, _)| *at).collect();
+        assert!(
+            !is_final || dropped.iter().all(|at| *at > self.outline.decided),
+            "a decided entry is never dropped"
+        );
         if !dropped.is_empty() {
             dropped.into_iter().for_each(|at| self.outline.remove(self.rules.layout, at));
             self.find_missing();
@@ -351,6 +379,11 @@ impl Repair {
         if !self.is_outlined || !self.missing.is_empty() || !self.has_state() {
             return None;
         }
+        assert!(
+            self.outline.entries().all(|id| self.values.contains_key(&id)),
+            "a repaired log lacks no entry"
+        );
+        assert!(self.outline.base.at <= self.outline.decided, "a snapshot holds only decided entries");
         let Outline { life, promises, base, decided, .. } = self.outline.clone();
         let mut facts = vec![Fact::Life(life), Fact::Promises(promises)];
         facts.extend((base.at > Index::ZERO).then_some(Fact::Base(base)));

@@ -38,6 +38,7 @@ fn work_in(batch: &Batch) -> usize {
 /// snapshot, or goes back by a rewind, never below what is settled.
 pub struct Replica<P: Protocol, M: Machine> {
     id: NodeId,
+    config: Config<P::Options>,
     protocol: P,
     machine: M,
     limits: Limits,
@@ -63,7 +64,11 @@ pub struct Replica<P: Protocol, M: Machine> {
     /// belongs to no log.
     is_behind: bool,
     /// Set until damaged files are repaired.
-    repairing: Option<Box<RepairState<P>>>,
+    repairing: Option<Box<RepairState>>,
+    /// Whether proposals, reads and timeouts wait.
+    is_paused: bool,
+    /// After a repair, the protocol delivers again what the machine has applied up to here.
+    repeats_upto: Index,
 }
 
 impl<P: Protocol, M: Machine> Replica<P, M> {
@@ -96,6 +101,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let history = protocol.settled().map(|_| History::new(applied, machine.freeze()));
         Ok(Replica {
             id: config.id,
+            config: config.clone(),
+            is_paused: false,
+            repeats_upto: Index::ZERO,
             protocol,
             machine,
             limits,
@@ -122,6 +130,21 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// Serves clients from the start, without a read barrier: for scripted runs, which have no clients.
     pub fn open_at_once(&mut self) {
         self.opener = Opener::opened();
+    }
+
+    /// Holds back proposals, reads and the protocol's timeouts. What was delivered is still applied.
+    pub fn pause(&mut self) {
+        self.is_paused = true;
+    }
+
+    /// Ends a [pause](Replica::pause).
+    pub fn resume(&mut self) {
+        self.is_paused = false;
+    }
+
+    /// Whether the machine has applied all that the last flush delivered.
+    pub fn has_applied_all(&self) -> bool {
+        self.backlog.is_empty() && !self.is_behind
     }
 
     /// Queues a client's command for the next flush.
@@ -193,7 +216,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// Tells the protocol that its deadline has passed. Harmless if early.
     pub fn tick(&mut self, now: Time) {
-        if self.protocol.deadline().is_some_and(|deadline| deadline <= now) {
+        if !self.is_paused && self.protocol.deadline().is_some_and(|deadline| deadline <= now) {
             self.step(now, Input::Timeout);
         }
     }
@@ -201,11 +224,16 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// When [`Replica::tick`] and [`Replica::flush`] are due at the latest.
     pub fn deadline(&self) -> Option<Time> {
         let waits = !self.pending.is_empty() || !self.pending_as_leader.is_empty();
-        if !self.backlog.is_empty() && !self.is_merge_waiting() && self.prefetch.is_none() || waits {
+        if !self.backlog.is_empty() && !self.is_merge_waiting() && self.prefetch.is_none()
+            || waits && !self.is_paused
+        {
             return Some(Time::ZERO);
         }
         if let Some(repairing) = &self.repairing {
             return [repairing.round_at, self.snapshots.deadline()].into_iter().flatten().min();
+        }
+        if self.is_paused {
+            return self.snapshots.deadline();
         }
         [self.protocol.deadline(), self.snapshots.deadline(), self.opener.deadline()]
             .into_iter()
@@ -254,12 +282,14 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// # Errors
     /// If a snapshot cannot be restored or a command is unknown; the replica is then unusable.
     pub fn flush<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
-        self.propose_pending(now);
-        if self.repairing.is_none() && self.opener.asks(now) {
-            self.reads.ask(opening::BARRIER);
-        }
-        if let Some(barrier) = self.reads.next_barrier() {
-            self.step(now, Input::Read(barrier));
+        if !self.is_paused {
+            self.propose_pending(now);
+            if self.repairing.is_none() && self.opener.asks(now) {
+                self.reads.ask(opening::BARRIER);
+            }
+            if let Some(barrier) = self.reads.next_barrier() {
+                self.step(now, Input::Read(barrier));
+            }
         }
         if self.repairing.is_some() {
             return self.flush_repair(now, world).map(|()| self.let_out(now, world));
@@ -278,7 +308,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                 read => world.readable(read),
             }
         }
-        if self.backlog.is_empty() && !self.is_behind {
+        if self.has_applied_all() {
             self.opener.caught_up();
         }
         self.consider_snapshot(now, world);
@@ -474,6 +504,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             && let Some(delivery) = self.backlog.pop_front()
         {
             match delivery {
+                Delivery::Batch { at, .. } | Delivery::Members { at, .. } if at <= self.repeats_upto => {}
                 Delivery::Batch { at, batch } => {
                     self.advance(at);
                     self.apply(at, &batch, world)?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use synod_core::outline::{Base, Entry, Fact, Outline};
-use synod_core::repair::{Condition, Repairable, Salvage, is_damage};
+use synod_core::repair::{Condition, Repairable, Rules, Salvage, is_damage};
 use synod_core::{
     Config, Index, Input, Machine, NodeId, Output, Protocol, Recovered, Refusal, SnapshotRef, Time,
 };
@@ -19,10 +19,12 @@ const ROUNDS_IN_PATIENCE: u32 = 4;
 const ROUNDS_BEFORE_REPORT: u64 = 8;
 const ROUNDS_BETWEEN_REPORTS: u64 = 240;
 
+/// A repair without progress for so many rounds may end in a replacement. A peer that only restarts is back by then.
+const ROUNDS_BEFORE_REPLACEMENT: u64 = 60;
+
 /// The state of a replica while it is repaired.
-pub(super) struct RepairState<P: Protocol> {
+pub(super) struct RepairState {
     repair: Repair,
-    config: Config<P::Options>,
     /// The snapshot whose state the machine has.
     restored: Option<SnapshotRef>,
     peers: Vec<NodeId>,
@@ -47,7 +49,7 @@ pub(super) fn restore<P: Protocol>(
     config: &Config<P::Options>,
     found: &mut Recovered<P::Record>,
     machine: &mut impl Machine,
-) -> Result<Option<Box<RepairState<P>>>, Halt> {
+) -> Result<Option<Box<RepairState>>, Halt> {
     let mut condition = std::mem::take(&mut found.condition);
     let state_min = found.snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.at);
     if let Some(Err(source)) = found.snapshot.as_ref().map(|snapshot| machine.restore(snapshot)) {
@@ -73,21 +75,72 @@ pub(super) fn restore<P: Protocol>(
     }));
     let (snapshot, applied) = (found.snapshot.clone(), found.applied);
     let salvaged = SalvagedState { outline, is_complete, entries, snapshot, state_min, applied };
-    let salt = synod_core::Rng::new(config.seed).next_u64();
-    Ok(Some(Box::new(RepairState {
-        repair: Repair::new(config.id, protocol.rules, &Arc::new(config.members.clone()), salt, salvaged),
-        config: config.clone(),
-        restored: found.snapshot.clone(),
-        peers: Vec::new(),
-        round_at: Some(Time::ZERO),
-        report: cause,
-    })))
+    Ok(Some(RepairState::new(config, protocol.rules, salvaged, cause)))
+}
+
+impl RepairState {
+    fn new<O>(config: &Config<O>, rules: Rules, salvaged: SalvagedState, cause: String) -> Box<RepairState> {
+        let salt = synod_core::Rng::new(config.seed).next_u64();
+        Box::new(RepairState {
+            restored: salvaged.snapshot.clone(),
+            repair: Repair::new(config.id, rules, &Arc::new(config.members.clone()), salt, salvaged),
+            peers: Vec::new(),
+            round_at: Some(Time::ZERO),
+            report: cause,
+        })
+    }
 }
 
 impl<P: Protocol, M: Machine> Replica<P, M> {
     /// While this replica is repaired: its damage, or what the repair waits for.
     pub fn repair_status(&self) -> Option<&str> {
         self.repairing.as_ref().map(|repairing| repairing.report.as_str())
+    }
+
+    /// What a repair has long been waiting for, if the other members can continue without this one's files.
+    pub fn avoidable_obstacle(&self) -> Option<String> {
+        let repair = &self.repairing.as_ref().filter(|it| it.round_at.is_some())?.repair;
+        (repair.rounds_stalled() >= ROUNDS_BEFORE_REPLACEMENT && repair.is_dispensable())
+            .then(|| repair.obstacle())
+    }
+
+    /// Treats the log as one that has lost its end, although it is intact. Call it on a [paused](Replica::pause) replica
+    /// after each flush, until it returns true: work in progress ends first.
+    pub fn begin_repair(&mut self, now: Time, cause: &str) -> bool {
+        assert!(self.is_paused, "the protocol takes no part from the moment that the loss is known");
+        let protocol = P::REPAIR.expect("only a protocol that can be repaired is asked to");
+        if let Some(repairing) = &mut self.repairing {
+            repairing.repair.distrust_end();
+            return repairing.round_at.is_some();
+        }
+        let is_idle =
+            self.out.written() == self.durable && self.out.deliveries.is_empty() && self.snapshots.is_idle();
+        if !is_idle || !self.has_applied_all() {
+            return false;
+        }
+        let RepairSource { inventory: Inventory { outline, .. }, mut entries, mut snapshot } =
+            self.repair_source(&protocol, self.id);
+        // The peers agree with what it has applied. A later entry may be of a term that has had another leader.
+        entries.retain(|entry| entry.at <= self.applied);
+        let needs_state = outline.base.at > Index::ZERO || self.protocol.may_lose_decisions();
+        snapshot.take_if(|_| self.protocol.may_lose_decisions());
+        let salvaged = SalvagedState {
+            outline,
+            is_complete: false,
+            entries,
+            snapshot: snapshot.map(|(snapshot, _)| snapshot),
+            state_min: if needs_state { self.applied } else { Index::ZERO },
+            applied: self.applied,
+        };
+        // Answers to an earlier repair must match no round of this one.
+        self.config.seed = self.config.seed.wrapping_add(1);
+        self.repairing = Some(RepairState::new(&self.config, protocol.rules, salvaged, cause.to_owned()));
+        self.protocol = Self::idle_protocol(&self.config, now);
+        self.out.messages.clear();
+        self.snapshots.forget_retry();
+        self.opener.ask_again();
+        self.out.note(format!("{cause}; this member is repaired from its peers before it takes part"));
+        true
     }
 
     /// Names the peers that a repair can ask: a damaged log may not know the present members.
@@ -113,6 +166,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             }
             // Only the repaired log is written, and a protocol takes all that it starts with for durable.
             Input::Durable(_) => {
+                assert!(repairing.round_at.is_none(), "nothing is written before the repair is complete");
                 self.repairing = None;
                 self.out.note("the damaged files are repaired; this member takes part again".to_owned());
                 self.protocol.flush(now, &mut self.out);
@@ -158,9 +212,12 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             self.applied = new.at;
             self.snapshots.stand_on(new.clone());
         }
+        let base = snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.at);
+        assert!((base..=applied).contains(&self.applied), "the repaired log leads to the machine's state");
+        self.repeats_upto = if self.applied > base { self.applied } else { Index::ZERO };
         let records = facts.into_iter().flat_map(protocol.records).collect();
         let found = Recovered { records, snapshot: snapshot.clone(), applied, ..Recovered::default() };
-        self.protocol = P::open(&repairing.config, found, now, &mut self.out);
+        self.protocol = P::open(&self.config, found, now, &mut self.out);
         // The checkpoint covers what the opening has written.
         self.out.records.clear();
         let mut records = Vec::new();

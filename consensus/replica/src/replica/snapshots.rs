@@ -103,6 +103,16 @@ impl<P: Protocol> Snapshots<P> {
         self.newest = Some(snapshot);
     }
 
+    /// Whether no snapshot of this replica is on its way into the log.
+    pub(super) fn is_idle(&self) -> bool {
+        self.writing.is_none() && !self.checkpoint_due
+    }
+
+    /// A repair writes the log again, so a snapshot that has failed is not tried again.
+    pub(super) fn forget_retry(&mut self) {
+        (self.write_failed, self.write_again_at, self.ahead) = (false, None, None);
+    }
+
     /// When the next retry is due.
     pub(super) fn deadline(&self) -> Option<Time> {
         [self.transfers.deadline(), self.write_again_at].into_iter().flatten().min()

@@ -61,8 +61,7 @@ pub struct Ledger {
     members: BTreeMap<Index, (NodeId, Members)>,
     /// Every replica that ever was a member.
     known: BTreeSet<NodeId>,
-    /// By origin, then by number.
-    submitted: BTreeMap<NodeId, Vec<Submitted>>,
+    submitted: BTreeMap<CommandId, Submitted>,
 }
 
 impl Ledger {
@@ -99,10 +98,7 @@ impl Ledger {
 
     /// The commands whose clients got a reply.
     pub fn acknowledged(&self) -> impl Iterator<Item = CommandId> {
-        self.submitted.iter().flat_map(|(origin, numbers)| {
-            let done = numbers.iter().enumerate().filter(|(_, submitted)| submitted.acknowledged);
-            done.map(|(place, _)| CommandId { origin: *origin, number: place as u64 + 1 })
-        })
+        self.submitted.iter().filter(|(_, submitted)| submitted.acknowledged).map(|(id, _)| *id)
     }
 
     /// The position of the last decided command.
@@ -129,16 +125,15 @@ impl Ledger {
         self.known.contains(&id)
     }
 
-    /// A member proposes a command: a refused one again, or a new one that continues the numbers of its origin.
+    /// A member proposes a command: a refused one again, or one with a new number.
     pub fn submit(&mut self, id: CommandId, payload: u64) {
         if let Some(known) = self.submitted(id) {
-            assert_eq!(known.fate, CommandState::Refused, "{id:?} is proposed again without a refusal");
+            assert_eq!(known.fate, CommandState::Refused, "the number of {id:?} is used twice");
             known.fate = CommandState::Open;
             return;
         }
-        let numbers = self.submitted.entry(id.origin).or_default();
-        assert_eq!(numbers.len() as u64 + 1, id.number, "commands are numbered without gaps");
-        numbers.push(Submitted { payload, fate: CommandState::Open, acknowledged: false, seen: None });
+        self.submitted
+            .insert(id, Submitted { payload, fate: CommandState::Open, acknowledged: false, seen: None });
     }
 
     /// Records what the replica of a submitted command had applied.
@@ -163,7 +158,7 @@ impl Ledger {
     }
 
     fn submitted(&mut self, id: CommandId) -> Option<&mut Submitted> {
-        self.submitted.get_mut(&id.origin)?.get_mut(usize::try_from(id.number).ok()?.checked_sub(1)?)
+        self.submitted.get_mut(&id)
     }
 
     /// Whether the last attempt at a command was refused.

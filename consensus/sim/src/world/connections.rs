@@ -26,6 +26,8 @@ pub(crate) struct Connection {
     /// Identifies the attempt: steps of earlier ones are ignored.
     attempt: u64,
     silent_pings: u32,
+    /// The incarnation of the receiver that got the greeting.
+    receiver_life: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +70,13 @@ impl<F: Family, S: Subject> World<F, S> {
         self.connection(from, to).is_some_and(|connection| connection.state == State::Up)
     }
 
+    /// Whether the receiver has restarted unnoticed, so that it resets the connection at the next packet.
+    pub(super) fn is_orphaned(&mut self, from: NodeId, to: NodeId) -> bool {
+        let life = self.node(to).life;
+        self.compares_histories
+            && self.connection(from, to).is_some_and(|it| it.state == State::Up && it.receiver_life != life)
+    }
+
     /// Whether a running member has another among its peers.
     pub(super) fn wants(&self, id: NodeId, peer: NodeId) -> bool {
         self.nodes[id.0 as usize - 1]
@@ -76,7 +85,7 @@ impl<F: Family, S: Subject> World<F, S> {
             .is_some_and(|running| running.connections.contains_key(&peer))
     }
 
-    fn is_parted(&self, one: NodeId, other: NodeId) -> bool {
+    pub(super) fn is_parted(&self, one: NodeId, other: NodeId) -> bool {
         self.network.is_cut(one, other) || self.network.is_cut(other, one)
     }
 
@@ -91,7 +100,8 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Begins a new attempt after `pause`; without one, the connection stays down until its peer starts.
     fn redial(&mut self, from: NodeId, to: NodeId, pause: Option<Duration>) {
         self.attempts += 1;
-        let down = Connection { state: State::Down, attempt: self.attempts, silent_pings: 0 };
+        let down =
+            Connection { state: State::Down, attempt: self.attempts, silent_pings: 0, receiver_life: 0 };
         let Some(running) = &mut self.node(from).running else { return };
         running.connections.insert(to, down);
         if let Some(pause) = pause {
@@ -108,6 +118,12 @@ impl<F: Family, S: Subject> World<F, S> {
             }
             self.schedule(from, to, self.plan.election * u32::from(is_late), Stage::Closed);
         }
+    }
+
+    /// The receiver has admitted another process of the dialling member, and has closed this one's connection.
+    pub(super) fn displace(&mut self, from: NodeId, to: NodeId) {
+        self.redial(from, to, None);
+        self.schedule(from, to, Duration::ZERO, Stage::Closed);
     }
 
     /// Tells all others that their connection to this member has closed, and later that it is up.
@@ -211,19 +227,23 @@ impl<F: Family, S: Subject> World<F, S> {
                 self.redial(from, to, backoff);
                 if rejection == Rejection::Removed(from) {
                     self.with(from, |member, now| member.link(now, to, LinkEvent::Removed));
+                } else if rejection == Rejection::Duplicate(from) {
+                    self.with(from, |member, now| member.link(now, to, LinkEvent::Duplicate));
                 }
             }
         }
     }
 
-    fn greeting(&mut self, from: NodeId) -> Greeting {
-        Greeting { from, addresses: self.node(from).urls(), level: self.node(from).level }
+    pub(super) fn greeting(&mut self, from: NodeId, to: NodeId) -> Greeting {
+        let node = self.node(from);
+        let credentials = node.running.as_mut().and_then(|running| running.member.credentials(to));
+        Greeting { from, addresses: node.urls(), level: node.level, credentials }
     }
 
     /// Changes at the protocol itself store no address, so a member is told one when it needs it.
     pub(super) fn tell_address(&mut self, id: NodeId, of: NodeId) {
         if self.plan.changes == Changes::Direct && self.plan.changes_members() && !self.wants(id, of) {
-            let (greeting, now) = (self.greeting(of), self.now);
+            let (greeting, now) = (self.greeting(of, id), self.now);
             let node = self.node(id);
             if let Some(running) = &mut node.running {
                 // It refuses a member that it knows to be removed.
@@ -234,7 +254,9 @@ impl<F: Family, S: Subject> World<F, S> {
 
     fn greet(&mut self, from: NodeId, to: NodeId) {
         self.counts.handshakes += 1;
-        let greeting = self.greeting(from);
+        let life = self.node(to).life;
+        self.connection(from, to).into_iter().for_each(|connection| connection.receiver_life = life);
+        let greeting = self.greeting(from, to);
         let mut answer = Ok(self.node(to).level);
         self.with(to, |member, now| answer = member.admit(now, greeting).and(answer));
         self.schedule(from, to, Duration::ZERO, Stage::Answer(answer));

@@ -14,6 +14,7 @@ use synod_core::repair::Condition;
 use synod_core::{Index, NodeId, Protocol, Rng, Wire};
 use synod_wal::{Identity, Log, LogOptions, OnDamage};
 
+use super::node::Mounted;
 use super::{CLUSTER, Health, World};
 use crate::disk::{Loss, SimDisk};
 use crate::family::{Family, Finality};
@@ -282,6 +283,10 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// After a checkpoint: a replica that is whole again must have every promise that it had made.
     pub(super) fn judge_repair(&mut self, id: NodeId, was_repairing: bool) {
+        if was_repairing && matches!(self.node(id).mounted, Mounted::OlderCopy(_)) {
+            self.node(id).mounted = Mounted::Own;
+        }
+
         if !was_repairing && !self.node(id).is_decayed
             || self.scrub(id).is_some()
             || self.repairs_own_files(id)

@@ -41,7 +41,9 @@ impl<F: Family, S: Subject> World<F, S> {
                 Ok(()) => false,
                 Err(Stop::Removed) => true,
                 Err(Stop::Halted(halt)) => return self.halted(id, &halt),
+                Err(stop) => return self.stop_for_directory(id, &stop),
             };
+            running.member.host_mut().run_writes.drain(..).for_each(|write| write.apply_or_log(&node.disk));
             // The state machine may have written files of its own.
             if node.disk.died_at().is_some() {
                 return self.disk_failed_with(id, "the power is off");
@@ -53,10 +55,14 @@ impl<F: Family, S: Subject> World<F, S> {
                 let what = format!("{id:?} said that it did not wait for its disk, and acts upon its news");
                 self.broken(("waiting", what));
             }
-            self.take_reports(id);
-            self.observe(id);
-            self.judge_shown(id);
-            self.wake_watchers(id);
+            if self.is_judged(id) {
+                self.take_reports(id);
+                self.observe(id);
+                self.judge_shown(id);
+                self.wake_watchers(id);
+            } else {
+                self.observe_unjudged(id);
+            }
             self.let_out(id);
             if is_removed {
                 return self.depart(id);
@@ -70,6 +76,16 @@ impl<F: Family, S: Subject> World<F, S> {
         self.serve_followers(id);
     }
 
+    /// For a member that may be on another history than the ledger.
+    fn observe_unjudged(&mut self, id: NodeId) {
+        let Some(running) = &mut self.nodes[id.0 as usize - 1].running else { return };
+        std::mem::swap(&mut self.trail, &mut running.member.machine_mut().trail);
+        self.judge_mounted(id);
+        self.trail.clear();
+        self.effects.reports.clear();
+        self.effects.answers.clear();
+    }
+
     /// Passes a replica's present state to the oracles.
     pub(super) fn observe(&mut self, id: NodeId) {
         let node = &mut self.nodes[id.0 as usize - 1];
@@ -78,6 +94,7 @@ impl<F: Family, S: Subject> World<F, S> {
         let (role, term) = F::role_and_term(running.replica().protocol());
         let changed = (role, term) != (running.role, running.term);
         (running.role, running.term) = (role, term);
+        self.judge_mounted(id);
         let is_liar = self.plan.liars.contains(&id);
         // Where decisions may be revoked, a primary decides alone. Once another one leads, it must not decide
         // any more.
@@ -161,7 +178,7 @@ impl<F: Family, S: Subject> World<F, S> {
     /// may be the first to learn of a decision, and restart from a snapshot after it before the others have
     /// learned of it.
     pub(super) fn judge_leadership(&mut self, id: NodeId) {
-        if self.plan.liars.contains(&id) {
+        if self.plan.liars.contains(&id) || !self.is_judged(id) {
             return;
         }
         if let Some(running) = &self.nodes[id.0 as usize - 1].running
@@ -201,7 +218,7 @@ impl<F: Family, S: Subject> World<F, S> {
             return self.broken(broken);
         }
         let mut logs = Vec::new();
-        for node in &self.nodes {
+        for node in self.nodes.iter().filter(|node| node.has_own_volume()) {
             let Some(running) = &node.running else { continue };
             let mut log = Vec::new();
             F::log(running.replica().protocol(), &mut log);
@@ -225,7 +242,7 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Records the decisions that a replica knows of before it goes away.
     pub(super) fn examine_committed(&mut self, id: NodeId) {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
-        if self.plan.liars.contains(&id) {
+        if self.plan.liars.contains(&id) || !self.is_judged(id) {
             return;
         }
         let mut log = Vec::new();

@@ -73,7 +73,10 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         self.looked = (decided, left - 1);
-        let sound = self.nodes.iter().filter(|node| !node.harmed && !self.plan.liars.contains(&node.id));
+        let sound = self
+            .nodes
+            .iter()
+            .filter(|node| !node.harmed && node.has_own_volume() && !self.plan.liars.contains(&node.id));
         let up: Vec<Candidacy> = sound.clone().filter_map(|node| self.foreseen(node.id)).collect();
         let candidacies: Vec<&Candidacy> =
             up.iter().chain(sound.filter_map(|node| node.left.as_ref())).collect();

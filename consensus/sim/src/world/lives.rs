@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_core::{Config, Level, MemberAttributes, Members, NodeId, Protocol, Time};
-use synod_node::{Detection, Settings};
+use synod_node::{Detection, DirectoryState, Run, RunError, Settings, first_command_number};
 use synod_replica::{CompactionPolicy, Halt, Limits, TransferLimits};
 
 use super::node::{End, Health, Member, Running};
@@ -57,6 +57,10 @@ impl<F: Family, S: Subject> World<F, S> {
             // Experiments with fixed members count their own commands.
             attributes: plan.changes_members().then(attributes),
             first_number: node.commands,
+            replaces_itself: node.replaces_itself,
+            listen_at_start: heartbeat * 3 / 2,
+            // Rarer than in the server, to save events.
+            compare_interval: heartbeat * 5,
             limits: Limits {
                 applies_max: plan.applies_max,
                 compaction: CompactionPolicy::every(plan.snapshot_every),
@@ -72,12 +76,16 @@ impl<F: Family, S: Subject> World<F, S> {
         let (now, seed, judging) = (self.now, self.rng.next_u64(), self.ledger.judging());
         let members = Members::of((1..=self.plan.nodes).map(NodeId));
         let config = Config { id, members, seed, options: self.plan.options.clone() };
-        let settings = self.settings(id);
+        let mut settings = self.settings(id);
         let ballast = if self.plan.faults.has(FaultKind::Bandwidth) { BALLAST_BYTES } else { 0 };
         let node = &mut self.nodes[id.0 as usize - 1];
         if node.running.is_some() || node.held_down || node.health != Health::Fine {
             return;
         }
+        if !node.has_run && !node.is_restored && !self.is_judged(id) && !self.arrives(id) {
+            return;
+        }
+        let node = &mut self.nodes[id.0 as usize - 1];
         node.life += 1;
         // A wiped disk has lost the member's identity, too.
         let has_identity = node.has_run && (node.is_decayed || !node.disk.files().is_empty());
@@ -107,6 +115,26 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         if node.disk.died_at().is_some() {
             return self.disk_failed_with(id, "the power is off");
+        }
+        if self.compares_histories && node.level >= Level::HISTORIES {
+            let state = match () {
+                () if node.has_run => DirectoryState::Used,
+                () if node.is_restored => DirectoryState::Restored,
+                () => DirectoryState::New,
+            };
+            settings.run = match Run::begin(&node.disk, state, &found.recovered.condition, seed) {
+                Ok(run) => Some(run),
+                Err(RunError::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => {
+                    return self.events.push(now + self.plan.election / 4, Event::Start { node: id });
+                }
+                Err(error) => return self.disk_failed_with(id, &error.to_string()),
+            };
+        }
+        // Other runs count their commands, which is easier to read.
+        if self.plan.has_accidents() {
+            node.first_number =
+                first_command_number(node.first_number, now.since(Time::ZERO).as_millis() as u64 + 1, seed);
+            (node.commands, settings.first_number) = (node.first_number, node.first_number);
         }
         node.has_run = true;
         if found.storage.sequence < node.noted.sequence {
@@ -230,7 +258,7 @@ impl<F: Family, S: Subject> World<F, S> {
     /// client.
     pub(super) fn compare_with_before(&mut self, id: NodeId) {
         let node = &self.nodes[id.0 as usize - 1];
-        let Some(vector) = self.vector_of(id).filter(|_| !node.harmed) else { return };
+        let Some(vector) = self.vector_of(id).filter(|_| !node.harmed && self.is_judged(id)) else { return };
         if !vector.dominates(&node.shown) {
             let what = format!("{id:?} is back with {vector:?}, and had shown {:?}", node.shown);
             self.broken(("durability", what));

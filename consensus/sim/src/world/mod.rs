@@ -7,6 +7,7 @@
 //!
 //! Node, replica, log, recovery and state machine are the production code; the machines around them are simulated.
 
+mod accidents;
 mod applicants;
 mod callers;
 mod connections;
@@ -16,6 +17,7 @@ mod effects;
 mod events;
 mod experiment;
 mod foresight;
+mod forks;
 mod lab;
 mod lies;
 mod lives;
@@ -92,6 +94,7 @@ enum Event<F: Family, S: Subject> {
     Strike { number: usize, node: NodeId },
     Operator,
     Applicant(applicants::Step),
+    Accident(accidents::Step),
     Heal(nemesis::PendingHeal),
 }
 
@@ -161,6 +164,10 @@ pub struct World<F: Family, S: Subject> {
     /// The connection of each watcher: the replica and its incarnation.
     watchers: Vec<Option<(NodeId, u64)>>,
     ledger: Ledger,
+    /// Whether members compare their histories, as a server's do. Experiments count their own commands and messages.
+    compares_histories: bool,
+    /// Whether a trial has begun a second history, so that the ledger has ended.
+    is_forked: bool,
     leaders: Leaders,
     rng: Rng,
     disk_rng: Rng,
@@ -253,6 +260,8 @@ impl<F: Family, S: Subject> World<F, S> {
             watchers: Vec::new(),
             subject: S::new::<F>(config, &plan),
             ledger: Ledger::new(judging),
+            compares_histories: false,
+            is_forked: false,
             leaders: Leaders::default(),
             disk_rng: rng.fork(),
             byzantine_rng: rng.fork(),
@@ -347,6 +356,11 @@ impl<F: Family, S: Subject> World<F, S> {
             level: if self.plan.older.contains(&id) { Level::UNANNOUNCED } else { Level::CURRENT },
             is_rolled_back: false,
             commands: 0,
+            first_number: 0,
+            mounted: node::Mounted::Own,
+            is_restored: false,
+            replaces_itself: false,
+            flights_void: 0,
             sends_left: None,
             end: End { loss: Loss::Everything, down: self.plan.election },
             slow: Duration::ZERO,
@@ -423,6 +437,7 @@ impl<F: Family, S: Subject> World<F, S> {
             Event::Strike { number, node } => self.carry_out(number, Some(node)),
             Event::Operator => self.look_in(),
             Event::Applicant(step) => self.step_applicant(step),
+            Event::Accident(step) => self.step_accident(step),
             Event::Heal(heal) => self.mend(heal),
         }
     }

@@ -186,6 +186,7 @@ impl<F: Family, S: Subject> World<F, S> {
             Fault::NewCommand { draw } => self.send_new_command(draw),
             Fault::Kill { target, .. }
             | Fault::Reset { target }
+            | Fault::Accident { target, .. }
             | Fault::FalseHint { target, .. }
             | Fault::Upgrade { target, .. }
             | Fault::Power { target, .. }
@@ -317,6 +318,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 });
                 self.report_as_gone(id, lasts);
             }
+            Fault::Accident { lasts, draw, .. } => self.accident(id, kind, lasts, draw),
             Fault::Upgrade { may_roll_back, down, .. } => self.change_release(id, may_roll_back, down),
             Fault::Harm { damage: Damage::Wiped, down, .. }
                 if self.plan.replaces_wiped() && (self.operator.is_none() || self.voters().contains(&id)) =>
@@ -510,6 +512,7 @@ impl<F: Family, S: Subject> World<F, S> {
         self.network.heal_all();
         self.byte_takes = [Duration::ZERO; 2];
         self.upgrade_all();
+
         self.fallen_apart.clear();
         let now = self.now;
         for node in &mut self.nodes {

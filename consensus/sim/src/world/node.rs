@@ -51,6 +51,15 @@ pub(crate) struct Node<F: Family, S: Subject> {
     /// The durable log: a restart must find it, or report corruption.
     pub(crate) kept: DurableLog,
     pub(crate) commands: u64,
+    /// The number after which its last run began to number commands.
+    pub(crate) first_number: u64,
+    pub(crate) mounted: Mounted,
+    /// Whether a restore has created its directory.
+    pub(crate) is_restored: bool,
+    /// Whether its member gives up a blocked repair.
+    pub(crate) replaces_itself: bool,
+    /// Its packets up to this one are of a process with another directory. Peers close the connections of such a process.
+    pub(crate) flights_void: u64,
     /// Set if the process is to end at a packet that it sends.
     pub(crate) sends_left: Option<Sends>,
     /// What follows when a trap triggers.
@@ -72,6 +81,10 @@ pub(crate) struct Node<F: Family, S: Subject> {
 }
 
 impl<F: Family, S: Subject> Node<F, S> {
+    pub(crate) fn has_own_volume(&self) -> bool {
+        matches!(self.mounted, Mounted::Own)
+    }
+
     /// Its peer URLs.
     pub(crate) fn urls(&self) -> Vec<String> {
         vec![format!("{:?}", self.address)]
@@ -190,6 +203,28 @@ impl Clock {
     pub(crate) fn leap(&mut self, by: Duration) {
         self.own = self.own + by;
     }
+}
+
+/// A data directory, with what the simulator keeps in its place or knows of it.
+pub(crate) struct Volume {
+    pub(crate) disk: SimDisk,
+    pub(crate) known: KnownPeers,
+    pub(crate) noted: Noted,
+    pub(crate) kept: DurableLog,
+    pub(crate) has_run: bool,
+    pub(crate) first_number: u64,
+    pub(crate) promised: VecDeque<Promise>,
+}
+
+/// The directory that a machine has.
+#[derive(Default)]
+pub(crate) enum Mounted {
+    #[default]
+    Own,
+    /// An older copy that ends here, until it is repaired.
+    OlderCopy(Index),
+    /// Another that ends here, until its own is back. Clients and the ledger ignore its member.
+    Stray(Index, Box<Volume>),
 }
 
 #[cfg(test)]

@@ -46,6 +46,7 @@ pub struct Operator {
 impl<F: Family, S: Subject> World<F, S> {
     /// Adds an operator to the cluster.
     pub fn employ(&mut self) {
+        self.compares_histories = true;
         self.operator = Some(Operator { decided_at: self.now, ..Operator::default() });
         self.events.push(self.now + ROUND, Event::Operator);
     }

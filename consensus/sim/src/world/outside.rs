@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use synod_core::{CommandId, Index, Lsn, Members, NodeId, Protocol, Refusal, SnapshotRef};
 use synod_node::workers::{LogJob, SnapshotJob};
-use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report};
+use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report, RunWrite};
 use synod_replica::{Io, Packet, Piece};
 
 use crate::machine::{Auditable, Audited, FrozenAudited, digest};
@@ -43,6 +43,7 @@ pub(crate) struct Effects<P: Protocol, M: Auditable> {
     /// The peers and the barred ones among them, if they have changed.
     pub(crate) peers: Option<(KnownPeers, BTreeSet<NodeId>)>,
     pub(crate) notes: Vec<String>,
+    pub(crate) run_writes: Vec<RunWrite>,
     /// The applied position, and the record that it depends on.
     pub(crate) applied: Option<(Index, Lsn)>,
 }
@@ -64,6 +65,7 @@ impl<P: Protocol, M: Auditable> Default for Effects<P, M> {
             reports: Vec::new(),
             peers: None,
             notes: Vec::new(),
+            run_writes: Vec::new(),
             applied: None,
         }
     }
@@ -78,6 +80,10 @@ impl<P: Protocol, M: Auditable> Host<P, Audited<M>> for Effects<P, M> {
         self.peers = Some((peers.clone(), barred.clone()));
     }
 
+    fn record(&mut self, write: RunWrite) {
+        self.run_writes.push(write);
+    }
+
     fn report(&mut self, report: Report<'_>) {
         self.reports.push(match report {
             Report::Proposed(command) => Reported::Proposed(command.id, digest(&command.payload)),
@@ -88,7 +94,9 @@ impl<P: Protocol, M: Auditable> Host<P, Audited<M>> for Effects<P, M> {
             Report::Members { latest, .. } => Reported::Latest(latest.clone()),
             Report::Published => Reported::Published,
             Report::LeaderSuspected => Reported::Suspicion,
-            Report::FalseSuspicion | Report::HandingOver => return,
+            Report::FalseSuspicion | Report::HandingOver | Report::HistoryConflict | Report::RolledBack => {
+                return;
+            }
         });
     }
 }

@@ -74,12 +74,14 @@ pub enum Recovery {
 impl<F: Family, S: Subject> World<F, S> {
     /// Runs both phases and all checks.
     pub fn run(mut self) -> Outcome<S> {
+        self.compares_histories = true;
         self.run_until(Time::ZERO + self.plan.safety);
         self.conclude()
     }
 
     /// Runs the liveness phase and all checks.
     pub(super) fn conclude(mut self) -> Outcome<S> {
+        (1..=self.nodes.len() as u64).for_each(|id| self.mount_own(NodeId(id)));
         let core = self.violation.is_none().then(|| self.choose_core()).flatten();
         let recovery = core.as_ref().map_or(Recovery::NotTried, |core| self.liveness(core));
         self.judge_scrubs();
@@ -94,6 +96,7 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         if let Some(core) = core.filter(|_| self.violation.is_none()) {
             self.run_trials(&core);
+            self.run_fork_trial();
         }
         self.finish(recovery, judged)
     }

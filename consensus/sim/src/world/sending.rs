@@ -65,6 +65,7 @@ impl Kinds {
             Envelope::Service(_) => kind.write_str("Service"),
             Envelope::Request(..) => kind.write_str("Request"),
             Envelope::Reply(..) => kind.write_str("Response"),
+            Envelope::Claim(_) => kind.write_str("Claim"),
             Envelope::Beat(_) => kind.write_str("Beat"),
         };
         self.all += 1;
@@ -93,7 +94,9 @@ impl<F: Family, S: Subject> World<F, S> {
         } else if self.node(to).running.is_none() {
             self.close(from, to);
             Some("nobody is there")
-        } else if !self.wants(to, from) {
+        } else if flight <= self.node(from).flights_void {
+            Some("the connection is closed")
+        } else if !self.wants(to, from) || self.is_orphaned(from, to) {
             self.close(from, to);
             Some("the connection is closed")
         } else {
@@ -129,7 +132,9 @@ impl<F: Family, S: Subject> World<F, S> {
         {
             self.heard_by_liars.hear(from, message.clone());
         }
-        if let Envelope::Service(message) = packet {
+        if self.node(to).running.as_ref().is_some_and(|running| running.member.accepts(from, &packet))
+            && let Envelope::Service(message) = packet
+        {
             return self.on_repair_message(from, to, message);
         }
         self.with(to, |member, now| member.receive(now, from, packet));
@@ -164,8 +169,11 @@ impl<F: Family, S: Subject> World<F, S> {
             }
             other => other,
         };
+        let is_judged = self.is_judged(from);
         let node = self.node(from);
-        if let Envelope::Packet(Packet::Protocol(message)) = &packet
+        if is_judged
+            && node.has_own_volume()
+            && let Envelope::Packet(Packet::Protocol(message)) = &packet
             && let Some(running) = &node.running
             && let Some(promise) = F::promise(message, running.replica().protocol())
             && node.promised.back() != Some(&promise)

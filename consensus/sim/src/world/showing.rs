@@ -15,7 +15,7 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Compares what clients can see now with what they could see before.
     pub(super) fn judge_shown(&mut self, id: NodeId) {
         let finality = F::finality(&self.plan.options);
-        let has_repairs = self.has_repairs();
+        let has_repairs = self.plan.has_accidents() || self.has_repairs();
         let node = &mut self.nodes[id.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
         let opening = running.replica().opening();

@@ -75,6 +75,7 @@ impl<F: Family, S: Subject> World<F, S> {
             NodeId(1 + self.clients.rng.below(self.nodes.len() as u64))
         };
         if !self.plan.liars.contains(&id)
+            && self.is_judged(id)
             && self.with_watchers(id, |watchers, machine| watchers.connect(watcher, machine)).is_some()
         {
             self.watchers[watcher] = Some((id, self.node(id).life));

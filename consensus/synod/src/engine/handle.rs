@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use synod_core::{Described, Members, NodeId, Time};
 use synod_net::{Address, Inbound, PageFuture, PeerNumbers, Transport};
-use synod_node::{Greeting, LinkEvent, Node, Rejection};
+use synod_node::{Credentials, Greeting, LinkEvent, Node, Rejection};
 use tokio::sync::{oneshot, watch};
 
 use super::clock::Clock;
@@ -67,6 +67,7 @@ impl<W: Send + 'static> Engine<W> {
         let transport = Transport::start(parts.identity, parts.listeners, Arc::new(port));
         transport.repeat_beats(settings.heartbeat, settings.election_timeout * 2);
         let (inbox, numbers) = (self.0.inbox.clone(), self.0.disk.clone());
+        let files = parts.log.disk();
         let log = synod_wal::OutlinedLog::new::<P>(parts.log, &found.records);
         let disk = DiskThreads::start(&parts.name, parts.directories, log, parts.applied, inbox, numbers);
         let host = EngineHost {
@@ -75,6 +76,7 @@ impl<W: Send + 'static> Engine<W> {
             shared: self.0.clone(),
             service,
             low_priority_since: None,
+            files,
         };
         let node = Node::<P, _, _>::open(config, settings, peers, found, machine, host, || self.now());
         Ok(Turn::new(node.map_err(Stop::from)?, parts.slow_apply).run())
@@ -258,6 +260,14 @@ struct PeerPort<W> {
 impl<W: Send + 'static> Inbound for PeerPort<W> {
     fn admit(&self, greeting: Greeting, answer: oneshot::Sender<Result<(), Rejection>>) {
         let _ = self.inbox.push(Event::Greeting(greeting, answer));
+    }
+
+    fn other_cluster(&self, greeting: Greeting) {
+        let _ = self.inbox.push(Event::OtherCluster(greeting));
+    }
+
+    fn credentials(&self, to: NodeId, answer: oneshot::Sender<Option<Credentials>>) {
+        let _ = self.inbox.push(Event::Credentials(to, answer));
     }
 
     fn link(&self, peer: NodeId, event: LinkEvent) {

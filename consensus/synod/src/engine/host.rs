@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use synod_core::{Index, Lsn, Machine, NodeId, Protocol, ReadJob, SnapshotRef, Wire};
 use synod_net::{Address, Channel, Transport};
-use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report};
+use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report, RunWrite};
 use synod_replica::{Io, Packet, Piece};
 
 use super::Service;
@@ -23,6 +23,8 @@ pub(super) struct EngineHost<P: Protocol, S: Service> {
     pub(super) disk: DiskThreads<P::Record, Frozen<S>>,
     pub(super) shared: Arc<Shared<S::Writer>>,
     pub(super) service: S,
+    /// The data directory.
+    pub(super) files: Arc<dyn synod_wal::Disk>,
     /// When the oldest message of low priority was queued that may not have been sent yet.
     pub(super) low_priority_since: Option<Instant>,
 }
@@ -57,6 +59,11 @@ impl<P: Protocol, S: Service> Host<P, S::Machine> for EngineHost<P, S> {
         cluster.links = self.transport.numbers();
     }
 
+    fn record(&mut self, write: RunWrite) {
+        let files = self.files.clone();
+        self.disk.in_background(move || write.apply_or_log(&*files));
+    }
+
     fn report(&mut self, report: Report<'_>) {
         let counters = &self.shared.counters;
         match report {
@@ -69,6 +76,8 @@ impl<P: Protocol, S: Service> Host<P, S::Machine> for EngineHost<P, S> {
             Report::Expiring(..) => _ = counters.leases_expired.fetch_add(1, Relaxed),
             Report::LeaderSuspected => _ = counters.leader_suspicions.fetch_add(1, Relaxed),
             Report::FalseSuspicion => _ = counters.false_suspicions.fetch_add(1, Relaxed),
+            Report::HistoryConflict => _ = counters.history_conflicts.fetch_add(1, Relaxed),
+            Report::RolledBack => _ = counters.rollbacks.fetch_add(1, Relaxed),
             Report::HandingOver => _ = counters.handovers.fetch_add(1, Relaxed),
             Report::Proposed(_) | Report::Refused(..) | Report::Declined(_) | Report::Configured(..) => {}
         }

@@ -6,7 +6,9 @@
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use synod_core::{Lsn, NodeId};
-use synod_node::{DiskEvent, Failure, Greeting, LinkEvent, MemberReply, MemberRequest, Place, Rejection};
+use synod_node::{
+    Credentials, DiskEvent, Failure, Greeting, LinkEvent, MemberReply, MemberRequest, Place, Rejection,
+};
 use tokio::sync::{Notify, oneshot};
 
 /// The receiver of a response, which may be gone.
@@ -29,6 +31,10 @@ pub(crate) enum Event<W> {
     Request(MemberRequest, Answer<MemberReply>),
     /// A peer connects.
     Greeting(Greeting, oneshot::Sender<Result<(), Rejection>>),
+    /// A process of another cluster has dialled this member.
+    OtherCluster(Greeting),
+    /// This member connects to a peer.
+    Credentials(NodeId, oneshot::Sender<Option<Credentials>>),
     /// The connection to a peer has changed.
     Link(NodeId, LinkEvent),
     /// A client requests a leadership transfer.

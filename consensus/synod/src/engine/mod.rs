@@ -4,10 +4,11 @@
 //! the store needs: clients on the node's own thread, commands as bytes, snapshots that are written in the background,
 //! leases, or a layout of the data directory of your own.
 //!
-//! Create an [`Engine`], open the log, and pass the [`Parts`] to [`Engine::start`] within a single-threaded Tokio
+//! Create an [`Engine`], open the [`Directory`], and pass the [`Parts`] to [`Engine::start`] within a single-threaded Tokio
 //! runtime. A [`Service`] receives the outcomes of commands.
 
 mod applied;
+mod arrival;
 mod clock;
 mod disk;
 mod handle;
@@ -15,6 +16,7 @@ mod host;
 mod inbox;
 mod queue;
 mod shared;
+mod startup;
 mod turn;
 
 use std::io;
@@ -26,15 +28,17 @@ use synod_core::{Index, Protocol, Recovered, Time, WireError};
 use synod_net::{FRAME_BYTES_MAX, Identity, PageFuture, PeerListener};
 pub use synod_node::workers::{FileGuard, Intake};
 pub use synod_node::{
-    Application, Detection, Edit, Failure, Guard, KnownPeers, MemberChange, MemberReply, MemberRequest,
-    NodeStatus, Place, Settings, Stop,
+    Application, Detection, DirectoryState, Edit, Exclusion, Failure, Guard, KnownPeers, MemberChange,
+    MemberReply, MemberRequest, NodeStatus, Place, Settings, Stop,
 };
 use synod_wal::{Log, Recovery};
 
 pub use self::applied::AppliedFile;
+pub use self::arrival::ArrivalPort;
 pub use self::disk::DiskNumbers;
 pub use self::handle::Engine;
 pub use self::shared::{Counters, Signals};
+pub use self::startup::{Directory, DirectoryError, OpenedDirectory, first_command_number};
 
 /// Bytes of a replicated write; a larger one would exceed a peer message, and is refused.
 pub const PAYLOAD_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);

@@ -50,6 +50,10 @@ pub struct Signals {
 pub struct Counters {
     /// One if it has started with damaged files.
     pub repairs: AtomicU64,
+    /// The processes of peers that it has found on another history.
+    pub history_conflicts: AtomicU64,
+    /// How often a peer has shown its data directory to be an older copy.
+    pub rollbacks: AtomicU64,
     /// The leaders that it has seen.
     pub leader_changes: AtomicU64,
     /// How often it has suspected its leader.

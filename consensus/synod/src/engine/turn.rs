@@ -206,6 +206,7 @@ impl<P: Described, S: Service> Turn<P, S> {
                 Event::Peer(from, messages) => {
                     for message in messages {
                         match Envelope::decode_all(message) {
+                            Ok(envelope @ Envelope::Service(_)) if !node.accepts(from, &envelope) => {}
                             Ok(Envelope::Service(message)) => node.host_mut().service.received(from, message),
                             Ok(envelope) => node.receive(now, from, envelope),
                             Err(error) => {
@@ -220,6 +221,8 @@ impl<P: Described, S: Service> Turn<P, S> {
                 Event::Request(request, answer) => node.request(now, request, answer),
                 // The peer may have disconnected.
                 Event::Greeting(greeting, answer) => _ = answer.send(node.admit(now, greeting)),
+                Event::Credentials(to, answer) => _ = answer.send(node.credentials(to)),
+                Event::OtherCluster(greeting) => node.greeted_by_other_cluster(now, &greeting),
                 Event::Link(peer, event) => node.link(now, peer, event),
                 Event::MoveLeader(to, answer) => node.move_leader(now, to, answer),
                 Event::HandOver(answer) => node.hand_over(now, answer),

@@ -267,3 +267,56 @@ async fn a_bad_command_is_refused_and_a_panic_stops_the_node() {
     assert!(error.to_string().contains("a planted bug"), "{error}");
     assert_eq!(node.read(|_| ()).await, Err(error));
 }
+
+/// The only founder of a cluster that has grown loses its disk: it does not start, or stops when it meets the other node.
+#[tokio::test]
+async fn a_founder_without_its_data_stops() {
+    let site = Site::with_founders(1);
+    let first = site.start::<Raft>(|config| config).await.remove(0);
+    first.add_learner(2, &site.0[1]).await.unwrap();
+    let second = Node::start(site.config(2).join_as(&site.0[1]), List::default()).await.unwrap();
+    first.propose(Command::Push(1)).await.unwrap();
+    until(async || first.promote(2).await.is_ok()).await;
+    first.shutdown().await.unwrap();
+    let error = match Node::start(site.config_in(1, &site.1.path().join("empty")), List::default()).await {
+        Ok(node) => node.stopped().await.unwrap_err(),
+        Err(error) => error,
+    };
+    assert!(error.to_string().contains("add a node with a new ID"), "{error}");
+    assert_eq!(second.read_stale(|list| list.0.clone()), [1]);
+}
+
+/// A node on an older copy of its directory is repaired, applies nothing twice, and gets the replies of its own commands.
+#[tokio::test]
+async fn an_older_copy_is_repaired() {
+    let site = Site::with_founders(3);
+    let (nodes, copy) = (site.start::<Raft>(|config| config).await, site.1.path().join("copy"));
+    nodes[0].propose(Command::Push(1)).await.unwrap();
+    nodes[0].shutdown().await.unwrap();
+    let copied = std::process::Command::new("cp").arg("-a").args([&site.1.path().join("1"), &copy]).status();
+    assert!(copied.unwrap().success());
+    for (number, config) in [(2, site.config(1)), (3, site.config_in(1, &copy))] {
+        let node = Node::start(config, List::default()).await.unwrap();
+        until(async || node.read(|_| ()).await.is_ok()).await;
+        assert_eq!(node.propose(Command::Push(number)).await, Ok(number as usize));
+        node.shutdown().await.unwrap();
+    }
+    assert_eq!(nodes[1].read(|list| list.0.clone()).await.unwrap(), [1, 2, 3]);
+}
+
+/// A new cluster with the same name and IDs takes over the address of a node that never ran; each keeps its own commands.
+#[tokio::test]
+async fn clusters_at_one_address_refuse_each_other() {
+    let site = Site::with_founders(3);
+    let mut other = Site::with_founders(3);
+    other.0[2].clone_from(&site.0[2]);
+    let name = site.1.path().to_string_lossy();
+    let mut nodes = Vec::new();
+    for (site, id) in [(&site, 1), (&site, 2), (&other, 3), (&other, 1)] {
+        nodes.push(Node::start(site.config(id).cluster_name(name.clone()), List::default()).await.unwrap());
+    }
+    for (node, number) in [(&nodes[0], 1), (&nodes[2], 2)] {
+        until(async || node.read(|_| ()).await.is_ok()).await;
+        assert_eq!(node.propose(Command::Push(number)).await, Ok(1));
+    }
+}

@@ -154,6 +154,7 @@ fn kind_of(name: &str) -> &'static str {
     match name {
         "" => "folder",
         "outline" => "outline",
+        "runs" | "peers" => "record of runs",
         name if name.ends_with(".tmp") || name.ends_with(".part") || name.ends_with(".new") => "temporary",
         name if name.contains("snap") => "snapshot",
         name if name.contains("lock") => "lock",

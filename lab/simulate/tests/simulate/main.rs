@@ -1,5 +1,6 @@
 //! The store in the simulator, under every protocol.
 
+mod accidents;
 mod backup;
 mod causal;
 mod partitions;

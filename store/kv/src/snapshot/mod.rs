@@ -20,6 +20,7 @@
 //! requests, and then users and roles, with their length. A mark is a clock and an origin. Numbers are varints;
 //! the attributes carry their length. The input is not trusted: lengths and counts are bounded by the bytes
 //! that are there, and every invariant of the store is checked. Format 5 is in [`linked`](crate::linked).
+//! Format 6 is format 4, with the [lineage](synod_core::Lineage) and its length after the users.
 
 mod marks;
 mod read;
@@ -32,7 +33,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use synod_core::Index;
+use synod_core::{Index, SavedLineage};
 
 use crate::auth::{Auth, AuthState};
 use crate::lease::Leases;
@@ -59,6 +60,9 @@ const FORMAT_AUTH: u8 = 4;
 /// The format that names the files of long values, around one of the others.
 pub(crate) const FORMAT_LINKED: u8 = 5;
 
+/// The format of a store whose history has an identity.
+const FORMAT_LINEAGE: u8 = 6;
+
 /// The CRC-32C at the end.
 pub(crate) const CHECKSUM_BYTES: usize = 4;
 
@@ -74,6 +78,7 @@ pub struct FrozenStore {
     pub(crate) members: BTreeMap<u64, MemberAttributes>,
     pub(crate) quota: u64,
     pub(crate) applied: Index,
+    pub(crate) lineage: Option<SavedLineage>,
     pub(crate) clients: Clients,
     pub(crate) auth: Arc<Auth>,
     pub(crate) convergent: Option<Convergent>,
@@ -103,6 +108,7 @@ pub struct State {
     pub(crate) members: BTreeMap<u64, MemberAttributes>,
     pub(crate) quota: u64,
     pub(crate) applied: Index,
+    pub(crate) lineage: Option<SavedLineage>,
     pub(crate) clients: Clients,
     pub(crate) auth: AuthState,
     /// Whether the snapshot holds many values that a linked one would only name.

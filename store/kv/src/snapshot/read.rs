@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use synod_core::wire::Reader;
-use synod_core::{Index, SnapshotRef, Wire};
+use synod_core::{Index, SavedLineage, SnapshotRef, Wire};
 use synod_values::{Files, Reception, Table};
 
 use super::stream::Source;
 use super::{
-    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CONVERGENT, FORMAT_LINKED, FORMAT_WISHES, MAGIC,
-    REVISION_MAX, State, bad,
+    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CONVERGENT, FORMAT_LINEAGE, FORMAT_LINKED, FORMAT_WISHES,
+    MAGIC, REVISION_MAX, State, bad,
 };
 use crate::arena::{Accounts, Arena, At, Record, Rev};
 use crate::auth::AuthState;
@@ -60,6 +60,7 @@ impl State {
         }
         let Head {
             applied,
+            lineage,
             revision,
             compacted,
             quota,
@@ -97,6 +98,7 @@ impl State {
             members,
             quota,
             applied,
+            lineage,
             clients,
             auth,
             can_be_linked,
@@ -119,6 +121,7 @@ impl State {
 #[derive(Default)]
 pub(crate) struct Head {
     applied: Index,
+    pub(super) lineage: Option<SavedLineage>,
     pub(crate) revision: i64,
     pub(crate) compacted: i64,
     pub(crate) quota: u64,
@@ -132,7 +135,7 @@ pub(crate) struct Head {
 
 impl Head {
     pub(super) fn read(from: &mut Source<'_>, format: u8) -> io::Result<Head> {
-        if ![FORMAT, FORMAT_CONVERGENT, FORMAT_WISHES, FORMAT_AUTH].contains(&format) {
+        if ![FORMAT, FORMAT_CONVERGENT, FORMAT_WISHES, FORMAT_AUTH, FORMAT_LINEAGE].contains(&format) {
             return Err(bad("written in a format that this version does not know"));
         }
         let applied = Index(from.number("applied position")?);
@@ -144,15 +147,19 @@ impl Head {
         let quota = from.number("quota")?;
         let convergent = if format == FORMAT_CONVERGENT { Some(Convergent::read(from)?) } else { None };
         let mut clients = Clients::default();
-        if [FORMAT_WISHES, FORMAT_AUTH].contains(&format) {
+        if [FORMAT_WISHES, FORMAT_AUTH, FORMAT_LINEAGE].contains(&format) {
             clients = Clients::decode_all(from.part("clients")?).map_err(|_| bad("clients"))?;
             if clients.is_empty() && format == FORMAT_WISHES {
                 return Err(bad("the client table is missing"));
             }
         }
         let mut auth = AuthState::default();
-        if format == FORMAT_AUTH {
+        if [FORMAT_AUTH, FORMAT_LINEAGE].contains(&format) {
             auth = AuthState::decode_all(from.part("users")?).map_err(|_| bad("users"))?;
+        }
+        let mut lineage = None;
+        if format == FORMAT_LINEAGE {
+            lineage = Some(Wire::decode_all(from.part("lineage")?).map_err(|_| bad("lineage"))?);
         }
         let mut alarms = BTreeSet::new();
         for _ in 0..from.count("alarms")? {
@@ -178,7 +185,19 @@ impl Head {
             let (ttl, remaining) = (from.signed("lease length")?, from.signed("lease remaining")?);
             leases.insert(id, Lease { ttl, remaining, ..Lease::default() });
         }
-        Ok(Head { applied, revision, compacted, quota, convergent, clients, auth, alarms, members, leases })
+        Ok(Head {
+            applied,
+            lineage,
+            revision,
+            compacted,
+            quota,
+            convergent,
+            clients,
+            auth,
+            alarms,
+            members,
+            leases,
+        })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Starts a new cluster from the snapshot of another one.
 //!
-//! Keys, their history and leases stay as they were. Members, alarms and the table of exactly-once requests
+//! Keys, their history and leases stay as they were. Members, alarms, the lineage and the table of exactly-once requests
 //! belong to the old cluster and are dropped.
 //!
 //! Clients of the old cluster may have seen revisions that are newer than the snapshot. The new cluster can
@@ -9,7 +9,7 @@
 
 use std::io;
 
-use synod_core::{Index, Machine, SnapshotRef};
+use synod_core::{Index, Lineage, Machine, SnapshotRef};
 
 use super::Store;
 use crate::once::Clients;
@@ -40,6 +40,7 @@ impl Store {
         }
         self.members.clear();
         self.alarms.clear();
+        self.lineage = Lineage::default();
         self.clients = Clients::default();
         self.applied = at;
         if bump > 0 {

@@ -52,6 +52,7 @@ impl Machine for Store {
             members: self.members.clone(),
             quota: self.quota,
             applied: self.applied,
+            lineage: self.lineage.saved().cloned(),
             clients: self.clients.clone(),
             auth: self.directory.auth.clone(),
             convergent: self.convergent.clone(),
@@ -145,6 +146,7 @@ impl Store {
             self.quota = state.quota;
         }
         self.applied = state.applied;
+        self.lineage = state.lineage.into();
         self.clients = state.clients;
         self.set_auth(state.auth);
         self.scrub = Scrub::default();

@@ -6,17 +6,37 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_core::space::{Room, SpaceAlarm, SpaceStatus};
 use synod_core::{
-    LeaseKeeper, Level, Managed, MemberAttributes, NodeCommand, NodeId, Renewal, Time, Vector, Wire,
+    Command, Index, LeaseKeeper, Level, Lineage, Managed, MemberAttributes, NodeCommand, NodeId, Renewal,
+    Time, Vector, Wire,
 };
 
 use super::Store;
 use crate::mutants::Mutant;
-use crate::op::{Alarm, AlarmAction, AlarmKind, ClientRequest, Op};
+use crate::op::{Alarm, AlarmAction, AlarmKind, ClientRequest, Op, OpReply, Reply};
+use crate::op_wire::MARK;
 
 /// A write that may use the reserve of a nearly full volume, as the quota counts it. Kubernetes needs one to compact.
 const RESERVE_WRITE_BYTES_MAX: u64 = 512;
 
+impl Store {
+    /// Adds a command to the lineage. Returns the reply of a mark, which has no other effect.
+    #[inline]
+    pub(super) fn extend_lineage(&mut self, at: Index, command: &Command) -> Option<Reply> {
+        let Some(Ok(number)) = command.payload.strip_prefix(&[MARK]).map(<[u8; 8]>::try_from) else {
+            self.lineage.add_command(at, command);
+            return None;
+        };
+        // Members compare this digest of the versions, so it must not change between releases.
+        self.lineage.add_mark(at, u64::from_le_bytes(number), self.mvcc.accounts().digest);
+        Some(self.reply(Ok(OpReply::Done)))
+    }
+}
+
 impl Managed for Store {
+    fn lineage(&self) -> Option<&Lineage> {
+        Some(&self.lineage)
+    }
+
     fn member_table(&self) -> &BTreeMap<u64, MemberAttributes> {
         self.members()
     }
@@ -25,6 +45,7 @@ impl Managed for Store {
         let op = match command {
             NodeCommand::Noop => Op::LeaseCheckpoint { remaining: Vec::new() },
             NodeCommand::Publish(node, attributes) => Op::MemberPublish { node: node.0, attributes },
+            NodeCommand::Mark(number) => return [&[MARK][..], &number.to_le_bytes()].concat().into(),
             NodeCommand::Forget(node) => Op::MemberForget { node: node.0 },
         };
         op.payload()

@@ -38,7 +38,7 @@ mod plain;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 
-use synod_core::{Audience, Command, Index, NodeId, Wire};
+use synod_core::{Audience, Command, Index, Lineage, NodeId, Wire};
 
 use self::deferred::Deferred;
 pub use self::files::Reclaim;
@@ -79,6 +79,7 @@ pub struct Store {
     pub(crate) members: BTreeMap<u64, MemberAttributes>,
     pub(crate) quota: u64,
     pub(crate) applied: Index,
+    pub(crate) lineage: Lineage,
     pub(crate) scrub: Scrub,
     deferred: Deferred,
     upkeep: Upkeep,
@@ -121,6 +122,7 @@ impl Store {
             members: BTreeMap::new(),
             quota: QUOTA_BYTES_DEFAULT,
             applied: Index::ZERO,
+            lineage: Lineage::default(),
             scrub: Scrub::default(),
             deferred: Deferred::default(),
             upkeep: Upkeep::default(),
@@ -142,6 +144,9 @@ impl Store {
     pub fn apply_command(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
         assert!(at >= self.applied, "positions ascend: {at:?} after {:?}", self.applied);
         self.applied = at;
+        if let Some(reply) = self.extend_lineage(at, command) {
+            return reply;
+        }
         if let Some(reply) = self.apply_plain(&command.payload, audience) {
             return reply;
         }

@@ -6,6 +6,7 @@ use serde_json::Value;
 use synod_core::NodeId;
 use synod_front::values::Address;
 use synod_net::{PeerSecurity, http};
+use synod_node::{Listing, PeerReport};
 use tokio::time::timeout;
 
 use crate::config::Settings;
@@ -53,6 +54,15 @@ impl Page {
         let founders = self.founders.iter().map(|it| (it.id, it.name.clone(), it.urls.clone())).collect();
         let peers = self.members.iter().map(|member| (member.id, member.urls.clone())).collect();
         Membership::of_joined(settings, self.cluster, id, founders, peers)
+    }
+
+    /// What this description means for a process without data, in the place of this member.
+    pub(crate) fn report_on(&self, member: Option<&ListedMember>) -> PeerReport {
+        let report = PeerReport::of(member.map(|member| Listing {
+            has_run: member.started || member.is_claimed,
+            is_founder: self.founders.iter().any(|founder| founder.id == member.id),
+        }));
+        if self.is_replaying { report.while_replaying() } else { report }
     }
 
     /// Refuses a cluster with another protocol.

@@ -8,16 +8,19 @@
 
 use std::sync::Arc;
 
+use synod::engine::ArrivalPort;
 use synod_core::NodeId;
 use synod_front::values::Address;
-use synod_net::PeerSecurity;
+use synod_net::{Identity, PeerSecurity};
+use synod_node::{Arrival, Past, PeerReport};
 
 use super::cluster_page::{ANSWER_MAX, ListedMember, Page, PageError, ask};
 use super::founder;
 use crate::config::{ClusterState, Settings};
 use crate::error::MemberError;
 use crate::identity_file::Membership;
-use crate::layout::has_member;
+use crate::layout::{LayoutLock, etcd_files, has_member};
+use crate::listeners::listen_peers;
 use crate::protocol::DiskLoss;
 
 const ROUNDS: usize = 5;
@@ -64,11 +67,48 @@ pub(crate) async fn find(
     }
 }
 
+/// The only member of `--initial-cluster` has nobody to ask, but its cluster may have grown, as with kubeadm.
+///
+/// # Errors
+/// If the directory is empty, and members of that cluster dial this one.
+pub(crate) async fn listen_if_only_founder(
+    settings: &Settings,
+    security: &Arc<PeerSecurity>,
+) -> Result<(), MemberError> {
+    let founding = &settings.founding;
+    let founds_alone = founding.state == ClusterState::New
+        && founding.cluster.members.len() == 1
+        && !settings.force_new_cluster;
+    let has_data = has_member(&settings.data_dir) || etcd_files(&settings.data_dir).is_some();
+    if !founds_alone || has_data || settings.protocol.disk_loss != DiskLoss::Forbidden {
+        return Ok(());
+    }
+    // A directory that cannot be used is reported first.
+    let _lock = LayoutLock::take(&settings.data_dir)?;
+    let founder = Membership::from_flags(settings);
+    let identity = Identity {
+        me: founder.member,
+        cluster: founder.cluster,
+        protocol: settings.protocol.row.name,
+        addresses: founder.own_addresses(&[]),
+        security: security.clone(),
+    };
+    may_found(settings, founder.member, &ArrivalPort::listen(identity, listen_peers(settings)?, 0).await)
+}
+
+fn may_found(settings: &Settings, id: NodeId, reports: &[PeerReport]) -> Result<(), MemberError> {
+    match Arrival::choose(Past::MustCreate, reports) {
+        Arrival::Refuse => Err(lost(settings, id)),
+        _ => Ok(()),
+    }
+}
+
 /// The error for a member that lost its data.
 fn lost(settings: &Settings, id: NodeId) -> MemberError {
     MemberError::Join(format!(
         "{} is empty, but member {id} has run before, and its promises and votes were lost with its \
-         data: it must not vote again under its old ID. Remove it (etcdctl member remove {id}), add it \
+         data: it must not vote again under its old ID. If its volume is not mounted, mount it. Otherwise remove \
+         it (etcdctl member remove {id}), add it \
          again (etcdctl member add {} --peer-urls=...), and start it with \
          --initial-cluster-state=existing; or start it with --auto-replace",
         settings.data_dir.display(),
@@ -102,12 +142,9 @@ async fn forbid_amnesia(
         };
         let me = |described: &&ListedMember| described.id == membership.member;
         if page.cluster == membership.cluster {
-            match page.members.iter().find(me) {
-                Some(known) if known.started => return Err(lost(settings, membership.member)),
-                // It was an initial member, and has been removed.
-                None => return Err(MemberError::Removed),
-                Some(_) => {}
-            }
+            // An initial member that is not listed has been removed.
+            let listed = page.members.iter().find(me).ok_or(MemberError::Removed)?;
+            may_found(settings, membership.member, &[page.report_on(Some(listed))])?;
         }
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use synod_core::{Lineage, Managed};
 use synod_front::metrics::{Kind, Page};
 use synod_front::unlabelled;
 use synod_net::PeerNumbers;
@@ -40,6 +41,10 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         gauge "synod_disk_full" = flag(status.is_disk_full);
         /// Whether this member reaches neither a leader nor a quorum. 1 if so, 0 otherwise.
         gauge "synod_isolated" = flag(status.is_isolated);
+        /// Processes of peers that were on another history, or had lost their data.
+        counter "synod_history_conflicts_total" = counters.history_conflicts.load(Relaxed);
+        /// How often this member's data directory was found to be an older copy.
+        counter "synod_rollbacks_total" = counters.rollbacks.load(Relaxed);
         /// How often this member has suspected its leader.
         counter "synod_leader_suspicions_total" = counters.leader_suspicions.load(Relaxed);
         /// How often a peer that was suspected for its silence was alive.
@@ -73,6 +78,11 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         counter "synod_values_read_failures_total" = values.reads_failed;
     }
 
+    let head = shared.store.read().lineage().and_then(Lineage::head);
+    page.family("synod_history_info", Kind::Gauge, "The identity of this member's history, once it has one.");
+    if let Some(head) = head {
+        page.sample("synod_history_info", &[("history", &format!("{:016x}", head.identity))], 1);
+    }
     let peers = engine.peer_numbers();
     let me = format!("{:x}", shared.identity.member.0);
     let names: Vec<String> = peers.iter().map(|(id, _)| format!("{:x}", id.0)).collect();

@@ -5,19 +5,22 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use synod::engine::{ArrivalPort, Pages};
 use synod_core::NodeId;
-use synod_net::{Address, PeerSecurity};
-use synod_node::{Applicant, Arrival, Decline, MEMBERS_MAX, MemberReply, MemberRequest, Past, PeerReport};
+use synod_net::{Address, Identity, PageFuture, PeerSecurity};
+use synod_node::{
+    Applicant, Arrival, Caller, Decline, MEMBERS_MAX, MemberReply, MemberRequest, Past, PeerReport,
+};
 
-use super::applicant_port::ApplicantPort;
 use super::remote::{self, Answer, RETRY, Survey, WRONG_TOKEN};
 use crate::config::Settings;
 use crate::error::MemberError;
 use crate::identity_file::Membership;
 use crate::layout::Paths;
+use crate::listeners::listen_peers;
 use crate::node::cluster_page::{ListedMember, Page};
 
-/// Running members dial a lost one every second, so after this time they have made themselves known.
+/// Running members dial a lost one at least every second, so after this time they have made themselves known.
 const LISTEN_FIRST: Duration = Duration::from_millis(1500);
 /// The interval of the log line while the process waits.
 const REPORT: Duration = Duration::from_secs(5);
@@ -66,11 +69,13 @@ pub(super) async fn arrive(
     if let Ok(Some(old)) = Membership::read(&Paths::of(&settings.data_dir)) {
         known.extend(old.addresses().into_values().filter(|urls| *urls != process.urls));
     }
-    let (applicant_port, transport) =
-        ApplicantPort::open(settings, security, id, (past == Past::MayCreate).then_some(cluster))?;
+    let port = open_port(settings, security, id, (past == Past::MayCreate).then_some(cluster))?;
     let mut report_at = since + LISTEN_FIRST + RETRY * 3;
     loop {
-        let asked: Vec<_> = known.union(&applicant_port.callers()).cloned().collect();
+        let urls_of = |caller: &Caller| {
+            caller.greeting.addresses.iter().filter_map(|url| Address::parse("peer", url).ok()).collect()
+        };
+        let asked: Vec<_> = known.union(&port.callers().iter().map(urls_of).collect()).cloned().collect();
         let has_listened = since.elapsed() >= LISTEN_FIRST;
         let mut survey = Survey::take(&asked, security).await;
         // A member at this process's own address counts: it may be the leader.
@@ -79,7 +84,7 @@ pub(super) async fn arrive(
         if has_listened || reports.contains(&PeerReport::HasRun) {
             match process.advance(&survey, &reports).await? {
                 Progress::Member(membership) => {
-                    transport.close().await;
+                    port.close().await;
                     return Ok(*membership);
                 }
                 Progress::Waiting(reason) if Instant::now() >= report_at => {
@@ -97,6 +102,29 @@ pub(super) async fn arrive(
     }
 }
 
+/// The peer port tells the others that this process has no data, and the cluster that it would create; and it shows the
+/// leader who holds the address.
+fn open_port(
+    settings: &Settings,
+    security: &Arc<PeerSecurity>,
+    me: NodeId,
+    creates: Option<u64>,
+) -> Result<ArrivalPort, MemberError> {
+    let page = serde_json::json!({ "applicant": me.0, "creates": creates }).to_string();
+    let pages: Pages = Box::new(move |path, _| {
+        (path == "/synod/cluster").then(|| Box::pin(std::future::ready(page.clone())) as PageFuture)
+    });
+    let hosts = settings.founding.cluster.members.values().flatten().map(|url| url.host.clone()).collect();
+    let identity = Identity {
+        me,
+        cluster: 0,
+        protocol: settings.protocol.row.name,
+        addresses: Vec::new(),
+        security: security.clone(),
+    };
+    Ok(ArrivalPort::open(identity, listen_peers(settings)?, pages, hosts))
+}
+
 impl Process<'_> {
     /// The member at this process's address.
     fn holder<'p>(&self, page: &'p Page) -> Option<&'p ListedMember> {
@@ -112,14 +140,12 @@ impl Process<'_> {
     }
 
     fn report_of(&self, page: &Page) -> PeerReport {
-        match self.holder(page) {
-            Some(holder) if holder.started || holder.is_claimed => PeerReport::HasRun,
-            _ if page.is_replaying => PeerReport::Unknown,
-            None => PeerReport::NotListed,
-            Some(holder) if !page.founders.iter().any(|it| it.id == holder.id) => PeerReport::AwaitsAdded,
+        match page.report_on(self.holder(page)) {
             // Flags that describe another cluster, as with a wrong token, are for the leader to judge.
-            Some(_) if self.past == Past::MayCreate && page.cluster != self.cluster => PeerReport::NotListed,
-            Some(_) => PeerReport::AwaitsFounder,
+            PeerReport::AwaitsFounder if self.past == Past::MayCreate && page.cluster != self.cluster => {
+                PeerReport::NotListed
+            }
+            report => report,
         }
     }
 
@@ -127,7 +153,7 @@ impl Process<'_> {
         survey.pages().try_for_each(|page| page.check_protocol(self.settings))?;
         let awaiting = |report| survey.pages().find(|page| self.report_of(page) == report);
         let membership = match (Arrival::choose(self.past, reports), awaiting(PeerReport::AwaitsAdded)) {
-            (Arrival::Apply, _) => return self.apply(survey).await,
+            (Arrival::Apply | Arrival::Refuse, _) => return self.apply(survey).await,
             (Arrival::Create | Arrival::Enter, None) if self.past == Past::MayCreate => {
                 Membership::find(self.settings)?
             }

@@ -3,13 +3,13 @@
 //! | module | what |
 //! |---|---|
 //! | this one | whether the data directory can still be used |
-//! | `applicant`, `applicant_port` | a process without data, and its peer port while it waits |
+//! | `applicant` | a process without data |
 //! | `join_handler` | a running member's answers to it |
 //! | `remote` | the requests between the two |
 //! | `scale` | the client of `synod scale` |
 
 mod applicant;
-mod applicant_port;
+
 pub(crate) mod join_handler;
 mod remote;
 pub(crate) mod scale;
@@ -17,7 +17,7 @@ pub(crate) mod scale;
 use std::sync::Arc;
 
 use synod_net::PeerSecurity;
-use synod_node::{Past, manages_members};
+use synod_node::{Past, Stop, manages_members};
 use synod_wal::LogError;
 
 use self::remote::Survey;
@@ -31,6 +31,8 @@ use crate::protocol::Served;
 pub(crate) fn may_replace(settings: &Settings, error: &MemberError) -> bool {
     let is_lost = match error {
         MemberError::Removed
+        | MemberError::Excluded(_)
+        | MemberError::Stopped(Stop::RepairBlocked(_))
         | MemberError::LostLog(_)
         | MemberError::Log(
             LogError::Damaged(_)

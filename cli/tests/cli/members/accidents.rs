@@ -1,0 +1,226 @@
+//! Operators' accidents with data directories: wiped, not mounted, put back from a copy, cloned, missed by a restore.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::json;
+
+use super::{LEADER_BASED, call, for_each_protocol, holds, id_of, put, url};
+use crate::common::{Cluster, Member, TIMING, eventually, synod, until};
+
+const OTHER_HISTORY: &str = "this member is on another history";
+
+fn start(count: usize, flags: &[&str]) -> Cluster {
+    let cluster = Cluster::start(count, &[&TIMING[..], flags].concat());
+    (0..count).for_each(|member| put(&cluster, member, "before"));
+    cluster
+}
+
+/// Three members, of which the first lists only itself.
+fn grown(flags: &[&str]) -> Cluster {
+    let mut cluster = start(1, &[&["--auto-promote"], flags].concat());
+    for _ in 0..2 {
+        let new = cluster.prepare_member();
+        call(&cluster, 0, "add", &json!({ "peerURLs": [url(&cluster, new)], "isLearner": true }))
+            .expect("added");
+        cluster.members[new].start();
+        put(&cluster, new, "before");
+    }
+    cluster
+}
+
+fn identity(member: &Member) -> String {
+    eventually("the history has an identity", || {
+        let page = member.client().page("/metrics").ok()?;
+        page.lines().find(|line| line.starts_with("synod_history_info{")).map(str::to_owned)
+    })
+}
+
+/// Copies a member's directory between two of its runs.
+fn copy(cluster: &Cluster, member: usize, to: &Path) {
+    cluster.members[member].kill();
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args([&cluster.members[member].data, to])
+            .status()
+            .expect("cp")
+            .success()
+    );
+    cluster.members[member].start();
+}
+
+fn put_back(member: &Member, copy: &Path) {
+    fs::remove_dir_all(&member.data).expect("removed");
+    fs::rename(copy, &member.data).expect("moved");
+}
+
+fn stops(member: &Member, reason: &str) {
+    assert!(!member.await_exit().success());
+    member.await_log(reason);
+}
+
+fn agree(cluster: &Cluster) {
+    (0..cluster.members.len()).for_each(|member| put(cluster, member, "after"));
+    cluster.hash(eventually("a write", || cluster.members[0].client().put("last", "x").ok()));
+}
+
+/// Starts the first member alone on an empty directory, writes there, and starts the others.
+fn boot_without_volume(cluster: &Cluster, volume: &Path) {
+    cluster.kill_all();
+    fs::rename(&cluster.members[0].data, volume).expect("moved");
+    cluster.members[0].start();
+    put(cluster, 0, "stray");
+    identity(&cluster.members[0]);
+    cluster.members[1..].iter().for_each(Member::start);
+}
+
+/// A founder that has begun a second history stops when the others return, stays stopped, and continues with its volume.
+#[test]
+fn a_founder_without_its_volume_stops() {
+    for_each_protocol(&["raft", "multipaxos"], |protocol| {
+        let cluster = grown(&[protocol]);
+        let (first, volume) = (&cluster.members[0], cluster.directory().join("volume"));
+        let history = identity(first);
+        boot_without_volume(&cluster, &volume);
+        stops(first, OTHER_HISTORY);
+        let (status, said) = first.run_to_the_end("--log-level=error");
+        assert!(!status.success() && said.contains("mount it"), "{said}");
+        put_back(first, &volume);
+        first.start();
+        agree(&cluster);
+        assert_eq!((identity(first), first.client().read("stray").expect("read")), (history, None));
+    });
+}
+
+/// With --auto-replace it joins the cluster, and the files of its own history are kept.
+#[test]
+fn a_founder_without_its_volume_is_replaced() {
+    let cluster = grown(&["--auto-replace"]);
+    boot_without_volume(&cluster, &cluster.directory().join("volume"));
+    holds(&cluster, 0, "before");
+    agree(&cluster);
+    assert!(cluster.members[0].data.join("member.lost/identity").exists());
+}
+
+/// A rolled-back member is repaired under its ID, and its next writes are applied.
+#[test]
+fn an_older_copy_is_repaired() {
+    for_each_protocol(&LEADER_BASED, |protocol| {
+        let cluster = start(3, &[protocol]);
+        let (member, older, id) =
+            (&cluster.members[1], cluster.directory().join("older"), id_of(&cluster, 0, 1));
+        copy(&cluster, 1, &older);
+        agree(&cluster);
+        member.kill();
+        put_back(member, &older);
+        member.start();
+        put(&cluster, 1, "again");
+        holds(&cluster, 0, "again");
+        agree(&cluster);
+        assert_eq!((member.metric("synod_rollbacks_total"), id_of(&cluster, 0, 1)), (Some(1), id));
+    });
+}
+
+/// Under a protocol without repair it stops.
+#[test]
+fn an_older_copy_stops_where_there_is_no_repair() {
+    for_each_protocol(&["paxos", "causal"], |protocol| {
+        let (cluster, key) = (start(3, &[protocol]), "after");
+        let (member, older) = (&cluster.members[1], cluster.directory().join("older"));
+        copy(&cluster, 1, &older);
+        put(&cluster, 1, key);
+        holds(&cluster, 0, key);
+        member.kill();
+        put_back(member, &older);
+        member.start();
+        stops(member, "older than what it has promised");
+    });
+}
+
+/// A rollback without a witness begins a branch. The witness stops when it returns, although the others have only
+/// snapshots by then, and its writes can be recovered.
+#[test]
+fn the_witness_of_a_lost_branch_keeps_it() {
+    let cluster = start(3, &["--snapshot-count=1", "--snapshot-bytes=1"]);
+    let ([witness, back, late], older) =
+        ([0, 1, 2].map(|at| &cluster.members[at]), cluster.directory().join("older"));
+    identity(late);
+    late.kill();
+    copy(&cluster, 1, &older);
+    put(&cluster, 0, "lost");
+    witness.terminate();
+    back.kill();
+    put_back(back, &older);
+    for _ in 0..2 {
+        cluster.kill_all();
+        [back, late].into_iter().for_each(Member::start);
+        (0..30).for_each(|number| put(&cluster, 2, &format!("other {number}")));
+    }
+    witness.start();
+    stops(witness, OTHER_HISTORY);
+    assert_eq!(late.metric("synod_history_conflicts_total"), Some(1));
+    cluster.kill_all();
+    witness.start_with("--force-new-cluster");
+    holds(&cluster, 0, "lost");
+}
+
+/// A copy of a directory that is started elsewhere stops, and the member is undisturbed.
+#[test]
+fn a_clone_stops() {
+    let mut cluster = start(3, &[]);
+    let clone = cluster.prepare_member();
+    _ = fs::remove_dir_all(&cluster.members[clone].data);
+    copy(&cluster, 2, &cluster.members[clone].data);
+    put(&cluster, 2, "after");
+    cluster.members[clone].start();
+    stops(&cluster.members[clone], "another process runs as this member");
+    put(&cluster, 2, "still");
+    assert_eq!(cluster.members[2].metric("synod_rollbacks_total"), Some(0));
+}
+
+/// A member that a restore has missed stops: under another cluster ID, and under the same one when a backup is restored
+/// for the second time.
+#[test]
+fn a_member_that_a_restore_has_missed_stops() {
+    let cluster = start(3, &[]);
+    let backup = cluster.directory().join("backup.db").display().to_string();
+    assert!(synod(&["--endpoints", &cluster.members[0].endpoint(), "snapshot", "save", &backup]).0);
+    let restore = |member: &Member| {
+        fs::remove_dir_all(&member.data).expect("removed");
+        let kept =
+            ["--name", "--data-dir", "--initial-cluster=", "--initial-cluster-token", "--initial-advertise"];
+        let flags = member.flags();
+        let flags =
+            flags.iter().map(String::as_str).filter(|flag| kept.iter().any(|it| flag.starts_with(it)));
+        let (is_done, said) =
+            synod(&["snapshot", "restore", &backup].into_iter().chain(flags).collect::<Vec<_>>());
+        assert!(is_done, "{said}");
+        member.start();
+    };
+    for _ in 0..2 {
+        let before = identity(&cluster.members[2]);
+        cluster.members[..2].iter().for_each(Member::kill);
+        cluster.members[..2].iter().for_each(restore);
+        stops(&cluster.members[2], OTHER_HISTORY);
+        restore(&cluster.members[2]);
+        agree(&cluster);
+        assert_ne!(identity(&cluster.members[2]), before);
+    }
+}
+
+/// The repair of a rollback needs every voter. With one dead, --auto-replace replaces the member.
+#[test]
+fn a_blocked_repair_becomes_a_replacement() {
+    let cluster = start(5, &["--auto-replace"]);
+    let (member, older, id) = (&cluster.members[3], cluster.directory().join("older"), id_of(&cluster, 0, 3));
+    copy(&cluster, 3, &older);
+    put(&cluster, 3, "after");
+    cluster.members[3..].iter().for_each(Member::kill);
+    put_back(member, &older);
+    member.start();
+    until("its files are set aside", || member.data.join("member.lost").exists());
+    put(&cluster, 3, "again");
+    assert_ne!(id_of(&cluster, 0, 3), id);
+}

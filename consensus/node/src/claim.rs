@@ -1,0 +1,92 @@
+//! What members tell each other so that they can [compare their histories](crate::history).
+
+use synod_core::{Head, wire_enum, wire_struct};
+
+use crate::runs::{Promise, RunId, Witnessed};
+
+/// What a process says of itself when it connects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Credentials {
+    /// Random for each run.
+    pub process: u64,
+    /// The ID of its data directory.
+    pub directory: u64,
+    /// Whether its history has an identity.
+    pub has_history: bool,
+    /// Whether its history began with a restore.
+    pub is_restored: bool,
+    /// See [`Settings::founders_digest`](crate::Settings::founders_digest).
+    pub founders_digest: u64,
+    /// The data directory that it remembers the receiver to have.
+    pub expected_directory: Option<u64>,
+}
+
+/// A member's position in its history, and its view of the receiver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Claim {
+    pub(crate) run: RunId,
+    /// Ascends within a run, because claims may overtake each other.
+    pub(crate) sequence: u64,
+    pub(crate) head: Option<Head>,
+    /// Whether its protocol never undoes what it has applied.
+    pub(crate) is_final: bool,
+    /// Whether a majority of its voters agrees with it.
+    pub(crate) has_quorum: bool,
+    pub(crate) promise: Promise,
+    /// The receiver's process, and the verdict on its last claim.
+    pub(crate) receiver: u64,
+    pub(crate) verdict: Verdict,
+    /// Whether it lacks the receiver's acceptance.
+    pub(crate) is_waiting: bool,
+    pub(crate) witnessed: Option<Witnessed>,
+    /// Whether its state shows that the receiver has run.
+    pub(crate) has_started: bool,
+}
+
+/// What a member concludes from a peer's claim. The lower of two members' verdicts holds between them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Verdict {
+    /// They are on different histories.
+    Conflict,
+    /// It has no claim yet.
+    Pending,
+    /// They are on one history, but this member may lack what it has promised. Enough for a repair.
+    SameHistory,
+    /// They are on one history, and this member has all that the peer remembers of it.
+    Accepted,
+}
+
+wire_struct!(Credentials {
+    process,
+    directory,
+    has_history,
+    is_restored,
+    founders_digest,
+    expected_directory
+});
+wire_struct!(Claim {
+    run,
+    sequence,
+    head,
+    is_final,
+    has_quorum,
+    promise,
+    receiver,
+    verdict,
+    is_waiting,
+    witnessed,
+    has_started
+});
+wire_enum!(Verdict { 0 Conflict, 1 Pending, 2 SameHistory, 3 Accepted });
+
+/// One line for traces.
+impl std::fmt::Display for Claim {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Claim { run, promise, verdict, .. } = self;
+        write!(
+            f,
+            "Claim {{ run: {}, term: {}, holds: {:?}, verdict: {verdict:?} }}",
+            run.number, promise.term, promise.index
+        )
+    }
+}

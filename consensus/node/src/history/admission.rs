@@ -1,0 +1,124 @@
+//! What the handshake shows: a second process of one member, or a member of another cluster with the same ID.
+
+use synod_core::{Described, NodeId, Time};
+
+use super::{Contact, IDLE_HEARTBEATS};
+use crate::claim::{Credentials, Verdict};
+use crate::failure::Exclusion;
+use crate::mutants::Mutant;
+use crate::vacancy::overlap;
+use crate::{Application, Greeting, Host, LinkEvent, Node, Rejection, Stop};
+
+/// A process is alive until it has missed this many of its claims.
+const CLAIMS_MISSED: u32 = 3;
+
+/// A process stops when it has been refused as a second one for this many election timeouts. For a shorter time a peer
+/// may not have noticed the end of the member's last run.
+const REFUSED_ELECTIONS: u32 = 4;
+
+impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+    /// What this member says when it connects to a peer.
+    pub fn credentials(&mut self, to: NodeId) -> Option<Credentials> {
+        let has_history = self.head().is_some();
+        self.history.as_ref().map(|guard| Credentials {
+            process: guard.runs.current().process,
+            directory: guard.runs.directory,
+            has_history,
+            is_restored: guard.runs.is_restored,
+            founders_digest: self.settings.founders_digest,
+            expected_directory: guard.witnessed.get(&to).map(|known| known.directory),
+        })
+    }
+
+    pub(crate) fn check_credentials(&self, now: Time, greeting: &Greeting) -> Result<(), Rejection> {
+        let (Some(guard), from) = (&self.history, greeting.from) else { return Ok(()) };
+        if let Some(theirs) = greeting.credentials
+            && theirs.founders_digest != self.settings.founders_digest
+            && guard.witnessed.get(&from).is_none_or(|known| known.directory != theirs.directory)
+            && !overlap(self.roster.addresses(from), &greeting.addresses)
+        {
+            return Err(Rejection::OtherFounders(from));
+        }
+        let alive_for = self.settings.heartbeat * IDLE_HEARTBEATS * CLAIMS_MISSED;
+        let is_second = guard.contacts.get(&from).is_some_and(|known| {
+            greeting.credentials.is_none_or(|theirs| theirs.process != known.credentials.process)
+                && known.reached_at.is_some_and(|at| now.since(at) < alive_for)
+        });
+        if is_second && !Mutant::AdmitsClones.is_on() { Err(Rejection::Duplicate(from)) } else { Ok(()) }
+    }
+
+    /// A new process of a peer starts without a verdict.
+    pub(crate) fn on_admitted(&mut self, now: Time, from: NodeId, credentials: Option<Credentials>) {
+        self.with_guard(|node, guard| {
+            let Some(credentials) = credentials else {
+                guard.contacts.remove(&from);
+                guard.unchecked.insert(from);
+                return;
+            };
+            guard.unchecked.remove(&from);
+            if guard.contacts.get(&from).is_some_and(|known| known.credentials.process == credentials.process)
+            {
+                return;
+            }
+            let (own, theirs) = (Verdict::Pending, Verdict::Pending);
+            let contact =
+                Contact { credentials, claim: None, own, theirs, reached_at: None, is_branch: false };
+            // It may stop before it has sent a claim.
+            let known = guard.witnessed.get(&from).filter(|_| credentials.directory != 0);
+            if known.is_some_and(|known| known.directory != credentials.directory) {
+                node.report_conflict(
+                    guard,
+                    from,
+                    credentials.process,
+                    "it has another data directory than before",
+                );
+            }
+            guard.contacts.insert(from, contact);
+            node.send_claim(guard, from);
+            guard.check_at = guard.check_at.min(now + node.settings.heartbeat);
+        });
+    }
+
+    /// Processes the greeting of a process that has dialled this member's ID, but has another cluster ID. A restore
+    /// changes that ID, and keeps those of the members.
+    pub fn greeted_by_other_cluster(&mut self, now: Time, greeting: &Greeting) {
+        let is_related = |it: &Credentials| it.founders_digest == self.settings.founders_digest;
+        let Some(theirs) = greeting.credentials.filter(is_related) else { return };
+        self.with_guard(|node, guard| {
+            if theirs.has_history && node.roster.is_known(greeting.from) {
+                node.report_conflict(guard, greeting.from, theirs.process, "it has another cluster ID");
+            }
+            if theirs.expected_directory.is_some_and(|expected| node.is_stray_founder(guard, expected)) {
+                node.exclude(guard, Exclusion::OtherHistory(greeting.from));
+            } else if theirs.is_restored && node.roster.is_member(greeting.from) {
+                guard.restored_elsewhere.insert(greeting.from, now);
+            }
+        });
+    }
+
+    pub(crate) fn on_history_link(&mut self, now: Time, peer: NodeId, event: LinkEvent) {
+        self.with_guard(|node, guard| match event {
+            LinkEvent::Up(_) | LinkEvent::Down => {
+                guard.refusals.remove(&peer);
+                guard.contacts.entry(peer).and_modify(|contact| contact.reached_at = None);
+                if event != LinkEvent::Down {
+                    node.send_claim(guard, peer);
+                }
+            }
+            LinkEvent::Duplicate => {
+                guard.refusals.entry(peer).or_insert((now, now)).1 = now;
+                let limit = node.settings.election_timeout * REFUSED_ELECTIONS;
+                let lasting = guard.refusals.values().filter(|(first, last)| last.since(*first) >= limit);
+                let is_accepted = guard.contacts.values().any(|it| it.reached_at.is_some());
+                if lasting.count() > node.liars_max() && !is_accepted {
+                    guard.stop = Some(Stop::Duplicate(peer));
+                }
+            }
+            LinkEvent::Answered | LinkEvent::Removed => {}
+        });
+        // The peer may come back with less.
+        if event == LinkEvent::Down {
+            self.sync_witnessed();
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The files `runs` and `peers` of a data directory: the member's own [runs](crate::runs), and those of its peers.
+//!
+//! ```text
+//! magic and version "SYNODRN1" · CRC-32C of the body u32 · its length u32 · the body, in the wire encoding
+//! ```
+//!
+//! `runs` is replaced in one durable step. `peers` is overwritten, and synced only when a peer has restarted or is gone:
+//! an old one detects less, and accuses nobody falsely. A damaged file counts as missing. Older releases ignore both.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use bytes::Bytes;
+use synod_core::{NodeId, Wire};
+use synod_wal::Disk;
+
+use crate::runs::{Runs, Witnessed};
+
+const RUNS: &str = "runs";
+const RUNS_NEW: &str = "runs.new";
+const PEERS: &str = "peers";
+const MAGIC: &[u8; 8] = b"SYNODRN1";
+const HEADER_BYTES: usize = 16;
+
+/// A write that a node asks of its host. Writes are made in order.
+#[derive(Debug)]
+pub struct RunWrite {
+    kind: WriteKind,
+    body: Bytes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum WriteKind {
+    Peers,
+    PeersSynced,
+    Runs,
+}
+
+impl RunWrite {
+    pub(crate) fn of_runs(runs: &Runs) -> RunWrite {
+        RunWrite { kind: WriteKind::Runs, body: runs.to_bytes() }
+    }
+
+    pub(crate) fn of_peers(kind: WriteKind, peers: &BTreeMap<NodeId, Witnessed>) -> RunWrite {
+        RunWrite { kind, body: Vec::from_iter(peers.clone()).to_bytes() }
+    }
+
+    /// Makes the write. After a failure the member detects less, and nothing else is lost.
+    pub fn apply_or_log(&self, disk: &dyn Disk) {
+        match self.apply(disk) {
+            // The frequent write would flood the log.
+            Err(error) if self.kind != WriteKind::Peers => {
+                tracing::warn!(%error, "cannot record the members' runs")
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn apply(&self, disk: &dyn Disk) -> io::Result<()> {
+        let (sum, length) = (crc32c::crc32c(&self.body), self.body.len() as u32);
+        let content = [&MAGIC[..], &sum.to_le_bytes(), &length.to_le_bytes(), &self.body].concat();
+        let name = if self.kind == WriteKind::Runs { RUNS_NEW } else { PEERS };
+        let file = match disk.open(name) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(name)?,
+            opened => opened?,
+        };
+        file.write_at(0, &content)?;
+        if self.kind == WriteKind::Peers {
+            return Ok(());
+        }
+        file.sync_all()?;
+        if self.kind == WriteKind::Runs {
+            disk.rename(RUNS_NEW, RUNS)?;
+        }
+        disk.sync_dir()
+    }
+}
+
+fn read<T: Wire>(disk: &dyn Disk, name: &str) -> Option<T> {
+    let (file, mut header) = (disk.open(name).ok()?, [0; HEADER_BYTES]);
+    file.read_at(0, &mut header).ok()?;
+    let (sum, length) = header.strip_prefix(MAGIC)?.split_first_chunk()?;
+    let length = u64::from(u32::from_le_bytes(length.try_into().ok()?));
+    let mut body = vec![0; length.min(file.length().ok()?) as usize];
+    file.read_at(HEADER_BYTES as u64, &mut body).ok()?;
+    (crc32c::crc32c(&body) == u32::from_le_bytes(*sum)).then(|| T::decode_all(body.into()).ok())?
+}
+
+pub(crate) fn read_runs(disk: &dyn Disk) -> Runs {
+    read(disk, RUNS).unwrap_or_default()
+}
+
+/// What the member on this disk remembers of its peers.
+#[must_use]
+pub fn read_witnessed(disk: &dyn Disk) -> BTreeMap<NodeId, Witnessed> {
+    read::<Vec<_>>(disk, PEERS).unwrap_or_default().into_iter().collect()
+}

@@ -1,0 +1,156 @@
+//! What a data directory records of its member's runs, and what peers remember of them.
+//!
+//! An older copy of a directory looks intact. But it lacks the runs that came after it, or one of its runs ends with less
+//! than the member had promised in it. A peer that has seen more is a *witness*.
+
+use synod_core::wire::bounded;
+use synod_core::{Index, wire_enum, wire_struct};
+
+use crate::failure::Exclusion;
+
+/// Runs that a data directory remembers; a peer that knows only an earlier one cannot show a rollback.
+const RUNS_MAX: usize = 256;
+
+/// More runs than a member can have had without a trace at the witness of its rollback.
+const RUNS_SKIPPED: u64 = 1 << 16;
+
+/// How far a member's disk has come: its term, and a committed index that its log has. It never decreases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Promise {
+    /// The term, under protocols that keep it on disk.
+    pub term: u64,
+    /// The index.
+    pub index: Index,
+}
+
+/// A run of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RunId {
+    /// Ascends from run to run.
+    pub number: u64,
+    /// Random, because copies of a directory count alike.
+    pub process: u64,
+}
+
+/// What a member remembers of a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Witnessed {
+    /// The ID of the peer's data directory.
+    pub directory: u64,
+    /// Its last run that the member has accepted.
+    pub run: RunId,
+    /// The most that it has promised in that run.
+    pub promise: Promise,
+}
+
+/// Whether a directory may be used.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Usability {
+    #[default]
+    Usable,
+    /// Not until it is repaired.
+    RolledBack,
+    /// Never again.
+    Excluded(Exclusion),
+}
+
+/// The content of the file `runs`.
+///
+/// Invariant: run numbers ascend. While the member runs, the last run is the present one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Runs {
+    /// Random; zero if the directory is older than the file.
+    pub(crate) directory: u64,
+    /// Whether an operator has begun this history on purpose, by a restore or by forcing a new cluster.
+    pub(crate) is_restored: bool,
+    pub(crate) usability: Usability,
+    /// Each with what a later run has found on the disk.
+    runs: Vec<(RunId, Option<Promise>)>,
+}
+
+wire_struct!(Promise { term, index });
+wire_struct!(RunId { number in bounded, process });
+wire_struct!(Witnessed { directory, run, promise });
+wire_enum!(Usability { 0 Usable, 1 RolledBack, 2 Excluded(why) });
+wire_struct!(Runs { directory, is_restored, usability, runs });
+
+impl Runs {
+    pub(crate) fn begin(&mut self, process: u64) {
+        let number = self.runs.last().map_or(1, |(last, _)| last.number + 1);
+        self.runs.drain(..self.runs.len().saturating_sub(RUNS_MAX - 1));
+        self.runs.push((RunId { number, process }, None));
+    }
+
+    pub(crate) fn current(&self) -> RunId {
+        self.runs.last().expect("a run has begun").0
+    }
+
+    /// Whether this run has created the directory.
+    pub(crate) fn is_first(&self) -> bool {
+        self.directory != 0 && self.current().number == 1
+    }
+
+    /// Records what the earlier runs have left on the disk; returns whether that is new.
+    pub(crate) fn close_earlier(&mut self, found: Promise) -> bool {
+        let open = self.runs.iter_mut().rev().skip(1).filter(|(_, end)| end.is_none());
+        open.map(|(_, end)| *end = Some(found)).count() > 0
+    }
+
+    /// Forgets all earlier runs, also unknown ones up to `witnessed`: a repair covers whatever they have promised.
+    pub(crate) fn forget_earlier(&mut self, witnessed: u64) {
+        let current = self.current();
+        self.runs = vec![(RunId { number: current.number.max(witnessed) + RUNS_SKIPPED, ..current }, None)];
+    }
+
+    /// Whether the peer has known this member with another data directory.
+    pub(crate) fn replaces(&self, directory: u64) -> bool {
+        self.directory != 0 && self.directory != directory
+    }
+
+    /// Whether the peer has seen more than the directory holds.
+    pub(crate) fn lacks(&self, seen: &Witnessed) -> bool {
+        match self.runs.iter().rfind(|(run, _)| run.process == seen.run.process) {
+            Some((_, end)) => end.is_some_and(|end| end < seen.promise),
+            None => seen.run.number >= self.runs[0].0.number,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn promise(index: u64) -> Promise {
+        Promise { term: 1, index: Index(index) }
+    }
+
+    fn restarted(runs: &Runs, process: u64, found: u64) -> Runs {
+        let mut runs = runs.clone();
+        runs.begin(process);
+        runs.close_earlier(promise(found));
+        runs
+    }
+
+    fn seen(runs: &Runs, index: u64) -> Witnessed {
+        Witnessed { directory: 0, run: runs.current(), promise: promise(index) }
+    }
+
+    /// A copy from within a run stays recognizable after it has run again and written more than it lost.
+    #[test]
+    fn a_run_that_ends_early_is_a_rollback() {
+        let first = restarted(&Runs::default(), 11, 0);
+        let later = restarted(&restarted(&first, 12, 20), 13, 500);
+        assert_eq!([20, 21].map(|index| later.lacks(&seen(&first, index))), [false, true]);
+    }
+
+    /// An unknown run is a rollback until the repair, and a copy from after the repair is recognized again.
+    #[test]
+    fn an_unknown_run_is_a_rollback() {
+        let copy = restarted(&Runs::default(), 11, 0);
+        let (lost, mut back) = (seen(&restarted(&copy, 12, 5), 5), restarted(&copy, 13, 5));
+        assert!(back.lacks(&lost));
+        back.forget_earlier(lost.run.number);
+        assert!(!back.lacks(&lost));
+        assert!(restarted(&back, 15, 9).lacks(&seen(&restarted(&back, 14, 9), 9)));
+    }
+}

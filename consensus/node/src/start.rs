@@ -1,0 +1,118 @@
+//! The beginning of a run, for every host: whether the data directory may be used, and the run's numbers.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use synod_core::repair::Condition;
+use synod_core::{NodeId, Rng};
+use synod_wal::Disk;
+
+use crate::failure::Exclusion;
+use crate::mutants::Mutant;
+use crate::run_files::{RunWrite, read_runs, read_witnessed};
+use crate::runs::{Runs, Usability, Witnessed};
+
+/// More commands than a member proposes in one run.
+const RUN_COMMANDS: u64 = 1 << 40;
+
+/// What the host knows of the data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DirectoryState {
+    /// No member has run on it.
+    New,
+    /// A restore has created it, and no member has run on it.
+    Restored,
+    /// Its member has run before.
+    Used,
+    /// Its member is to continue alone, whatever its peers have said.
+    Forced,
+}
+
+/// Why a run does not begin.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// An earlier run has found that the directory must not be used.
+    #[error("{0}")]
+    Excluded(Exclusion),
+    /// The run cannot be recorded.
+    #[error("cannot write {path}: {source}")]
+    Io {
+        /// The file.
+        path: String,
+        /// The system's error.
+        source: io::Error,
+    },
+}
+
+/// A run that is recorded in its data directory, with what the member remembers of its peers.
+#[derive(Clone, Debug)]
+pub struct Run {
+    pub(crate) runs: Runs,
+    pub(crate) witnessed: BTreeMap<NodeId, Witnessed>,
+}
+
+impl Run {
+    /// Records a new run on a disk whose log is in this condition. `entropy` must be random.
+    ///
+    /// # Errors
+    /// If the directory must not be used, or cannot be written.
+    pub fn begin<R>(
+        disk: &dyn Disk,
+        state: DirectoryState,
+        log: &Condition<R>,
+        entropy: u64,
+    ) -> Result<Run, RunError> {
+        let mut rng = Rng::new(entropy);
+        let (mut runs, mut witnessed) = (Runs::default(), BTreeMap::new());
+        match state {
+            DirectoryState::New | DirectoryState::Restored => runs.directory = rng.next_u64().max(1),
+            DirectoryState::Used | DirectoryState::Forced => {
+                (runs, witnessed) = (read_runs(disk), read_witnessed(disk));
+            }
+        }
+        if matches!(state, DirectoryState::Restored | DirectoryState::Forced) {
+            (runs.is_restored, runs.usability) = (true, Usability::Usable);
+        }
+        if let Usability::Excluded(why) = runs.usability {
+            return Err(RunError::Excluded(why));
+        }
+        runs.begin(rng.next_u64());
+        // The repair of a log that has lost its end is that of a rollback.
+        let has_lost_its_end = matches!(log, Condition::Damaged(salvage) if !salvage.is_complete);
+        if has_lost_its_end || state == DirectoryState::Forced {
+            runs.forget_earlier(0);
+            runs.usability = Usability::Usable;
+        }
+        let written = RunWrite::of_runs(&runs).apply(disk);
+        written.map_err(|source| RunError::Io { path: disk.path("runs"), source })?;
+        Ok(Run { runs, witnessed })
+    }
+}
+
+/// The number after which a run numbers its commands, if the last run that the directory knows began after `last`.
+///
+/// It follows the clock, because the directory may be an older copy: a number that is used twice would get the reply of
+/// the earlier command. Where the clock is behind, `entropy` keeps the runs of two copies apart.
+#[must_use]
+pub fn first_command_number(last: u64, unix_millis: u64, entropy: u64) -> u64 {
+    let by_clock = unix_millis << 20;
+    match () {
+        () if Mutant::ReusesCommandNumbers.is_on() => by_clock.max(last + RUN_COMMANDS),
+        () if by_clock > last => by_clock,
+        () => last + RUN_COMMANDS + entropy % RUN_COMMANDS,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Two runs from one copy of a directory get different numbers, also if the clock has gone back.
+    #[test]
+    fn a_copy_gets_other_numbers() {
+        let last = first_command_number(0, 5000, 0);
+        assert!(first_command_number(last, 6000, 0) + 1_000_000 < first_command_number(last, 6001, 0));
+        let behind = [1 << 30, 1 << 31].map(|entropy| first_command_number(last, 10, entropy));
+        assert!(behind[0] > last + RUN_COMMANDS && behind[0] != behind[1]);
+    }
+}

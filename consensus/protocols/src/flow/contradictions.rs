@@ -1,0 +1,15 @@
+//! A leader that contradicts a committed entry is on another history. It is not followed, and the operator is told.
+
+use synod_core::{Index, NodeId, Output, Protocol};
+
+/// The last leader that was reported: it repeats its messages.
+#[derive(Debug, Default)]
+pub(crate) struct Contradictions(Option<NodeId>);
+
+impl Contradictions {
+    pub(crate) fn report<P: Protocol>(&mut self, leader: NodeId, at: Index, out: &mut Output<P>) {
+        if self.0.replace(leader) != Some(leader) {
+            out.note(format!("leader {leader} contradicts the committed entry {at}: one of the two members is on another history, and must be replaced"));
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! Operators' accidents with data directories, among all other faults: an older copy, a volume that is mounted late, a clone.
+//!
+//! These happen only where every other voter can know, so all properties must hold, however the network behaves. The
+//! accidents that nobody present can see are in [`forks`](super::forks).
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use synod_core::{Described, Index, Managed, Members, NodeId, Protocol};
+use synod_node::{
+    Application, Arrival, Caller, Credentials, KnownPeers, Listing, Past, PeerReport, Promise, Stop,
+    Witnessed, read_witnessed,
+};
+use synod_wal::sim_disk::{Loss, SimDisk};
+
+use super::node::{Health, Joined, Mounted, Volume};
+use super::storage::{DurableLog, Noted};
+use super::{CLUSTER, Event, World};
+use crate::family::Family;
+use crate::faults::FaultKind;
+use crate::subject::Subject;
+use crate::trace::{FaultDuration, TraceKind};
+
+/// A copy of a running member's directory.
+pub(super) struct VolumeCopy {
+    pub(super) volume: Volume,
+    process: u64,
+    /// The copy holds no more than this.
+    end: Promise,
+    voters: Vec<NodeId>,
+}
+
+pub(super) enum Step {
+    PutBack(NodeId, Box<VolumeCopy>),
+    Mount(NodeId),
+}
+
+impl<F: Family, S: Subject> World<F, S> {
+    pub(super) fn accident(&mut self, id: NodeId, kind: FaultKind, lasts: Duration, draw: u64) {
+        match kind {
+            FaultKind::Clone => _ = self.start_clone(id),
+            // Where peers may lie, one witness is not enough.
+            FaultKind::Rollback if F::Protocol::liars_max(self.voters().len()) == 0 => {
+                let Some(copy) = self.copy_volume(id) else { return };
+                self.events.push(self.now + lasts, Event::Accident(Step::PutBack(id, Box::new(copy))));
+                if draw.is_multiple_of(2) {
+                    self.crash(id, None, lasts / 8);
+                }
+            }
+            FaultKind::LateMount => {
+                let id = if self.node(id).joined == Joined::AtFirst { id } else { NodeId(1) };
+                if self.is_witnessed(id, |_| true) {
+                    self.fault(Some(id), kind, FaultDuration::Until(self.now + lasts), || {
+                        "restarts without its volume".to_owned()
+                    });
+                    let empty = self.empty_volume();
+                    self.mount_stray(id, empty, Index::ZERO, lasts);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn step_accident(&mut self, step: Step) {
+        match step {
+            Step::PutBack(id, copy) if self.epoch == 0 => _ = self.put_back(id, *copy),
+            Step::Mount(id) => self.mount_own(id),
+            Step::PutBack(..) => {}
+        }
+    }
+
+    pub(super) fn copy_volume(&mut self, id: NodeId) -> Option<VolumeCopy> {
+        let (seed, voters) = (self.disk_rng.next_u64(), self.voters());
+        let process = self.node(id).running.as_mut()?.member.credentials(id)?.process;
+        // Any other run that a peer remembers from now on is a later one.
+        if !self.is_witnessed(id, |seen| seen.run.process == process) {
+            return None;
+        }
+        let node = self.node(id);
+        let running = node.running.as_ref().filter(|running| running.storage.is_idle())?;
+        let volume = Volume {
+            disk: node.disk.copy(seed),
+            known: node.known.clone(),
+            noted: running.storage.noted(),
+            kept: node.kept,
+            has_run: true,
+            first_number: node.first_number,
+            promised: VecDeque::new(),
+        };
+        Some(VolumeCopy { volume, process, end: running.member.log_end(), voters })
+    }
+
+    /// The directory of a founder before its first start.
+    pub(super) fn empty_volume(&mut self) -> Volume {
+        let addresses = (1..=self.plan.nodes).map(NodeId).map(|id| (id, self.node(id).urls())).collect();
+        Volume {
+            disk: SimDisk::new(self.disk_rng.next_u64()),
+            known: KnownPeers { addresses, ..KnownPeers::default() },
+            noted: Noted::default(),
+            kept: DurableLog::default(),
+            has_run: false,
+            first_number: 0,
+            promised: VecDeque::new(),
+        }
+    }
+
+    /// Whether no accident or change is in progress, and what each other voter remembers of this one passes `test`.
+    fn is_witnessed(&mut self, id: NodeId, test: impl Fn(&Witnessed) -> bool) -> bool {
+        let voters = self.voters();
+        let members = Members::of(voters.iter().copied());
+        let is_calm = self.nodes.iter().all(|node| node.has_own_volume());
+        let has_grown = !self.plan.faults.has(FaultKind::Growth) || voters.len() >= self.plan.grown_voters();
+        let mut machines = self.nodes.iter().filter(|node| voters.contains(&node.id));
+        is_calm
+            && has_grown
+            && voters.len() > 1
+            && voters.contains(&id)
+            && machines.all(|node| {
+                let Some(replica) = node.running.as_ref().map(|running| running.replica()) else {
+                    return false;
+                };
+                let Some(file) = node.disk.contents("peers") else { return false };
+                // The system writes the file back.
+                node.disk.edit("peers", |_| ());
+                let disk = SimDisk::new(0);
+                disk.edit("peers", |content| *content = file);
+                replica.repair_status().is_none()
+                    && replica.status().members == members
+                    && (node.id == id || read_witnessed(&disk).get(&id).is_some_and(&test))
+            })
+    }
+
+    /// Puts an older copy of a directory back, if all other voters have seen more; returns whether they have.
+    pub(super) fn put_back(&mut self, id: NodeId, copy: VolumeCopy) -> bool {
+        let is_later = |seen: &Witnessed| seen.run.process != copy.process || seen.promise > copy.end;
+        let protocol = self.node(id).running.as_ref().map(|running| running.replica().protocol());
+        let has_spare_copies = protocol.is_some_and(F::copies_on_majority) && copy.voters.len() > 2;
+        if !has_spare_copies || copy.voters != self.voters() || !self.is_witnessed(id, is_later) {
+            return false;
+        }
+        self.fault(Some(id), FaultKind::Rollback, FaultDuration::AMoment, || {
+            "an older copy of its directory is put back".to_owned()
+        });
+        if F::Protocol::REPAIR.is_none() {
+            self.mount_stray(id, copy.volume, copy.end.index, self.plan.election * 3);
+            return true;
+        }
+        self.swap_volume(id, copy.volume);
+        let node = self.node(id);
+        (node.mounted, node.shown_upto) = (Mounted::OlderCopy(copy.end.index), Index::ZERO);
+        true
+    }
+
+    /// Restarts a machine with another directory, and returns the one that it had.
+    pub(super) fn swap_volume(&mut self, id: NodeId, mut volume: Volume) -> Volume {
+        self.crash(id, Some(Loss::Nothing), self.plan.election / 10);
+        let flights = self.flights;
+        let node = self.node(id);
+        node.disk.disarm();
+        node.disk.set_capacity(u64::MAX);
+        std::mem::swap(&mut node.disk, &mut volume.disk);
+        std::mem::swap(&mut node.known, &mut volume.known);
+        std::mem::swap(&mut node.noted, &mut volume.noted);
+        std::mem::swap(&mut node.kept, &mut volume.kept);
+        std::mem::swap(&mut node.has_run, &mut volume.has_run);
+        std::mem::swap(&mut node.first_number, &mut volume.first_number);
+        std::mem::swap(&mut node.promised, &mut volume.promised);
+        (node.left, node.flights_void, node.health) = (None, flights, Health::Fine);
+        volume
+    }
+
+    fn mount_stray(&mut self, id: NodeId, volume: Volume, end: Index, lasts: Duration) {
+        let own = self.swap_volume(id, volume);
+        self.node(id).mounted = Mounted::Stray(end, Box::new(own));
+        self.events.push(self.now + lasts, Event::Accident(Step::Mount(id)));
+    }
+
+    /// Gives a machine with a stray directory its own again.
+    pub(super) fn mount_own(&mut self, id: NodeId) {
+        if !matches!(self.node(id).mounted, Mounted::Stray(..)) {
+            return;
+        }
+        self.crash(id, None, Duration::ZERO);
+        if let Mounted::Stray(_, own) = std::mem::take(&mut self.node(id).mounted) {
+            self.recorder.note(self.now, Some(id), || TraceKind::Fault("its own volume is back".to_owned()));
+            self.swap_volume(id, *own);
+        }
+    }
+
+    /// Whether the oracles for one history apply to this member.
+    pub(super) fn is_judged(&self, id: NodeId) -> bool {
+        !self.is_forked && !matches!(self.nodes[id.0 as usize - 1].mounted, Mounted::Stray(..))
+    }
+
+    /// Checks that a member with a wrong directory gets nothing from its peers, except by a repair.
+    pub(super) fn judge_mounted(&mut self, id: NodeId) {
+        let node = &mut self.nodes[id.0 as usize - 1];
+        let (Mounted::OlderCopy(end) | Mounted::Stray(end, _)) = node.mounted else { return };
+        if let Some(applied) = self.trail.iter().find(|it| it.at > end && it.id.origin != id) {
+            let property =
+                if end == Index::ZERO { "one history" } else { "a rolled-back member takes no part" };
+            self.broken((property, format!("{id:?} applies {:?} with a wrong directory", applied.id)));
+        }
+    }
+
+    /// Whether a founder with an empty directory starts, by what it hears from the members that it reaches.
+    pub(super) fn arrives(&mut self, id: NodeId) -> bool {
+        let (mut reports, mut witness) = (Vec::new(), None);
+        for peer in (1..=self.nodes.len() as u64).map(NodeId).filter(|peer| *peer != id) {
+            let is_asked = peer.0 <= self.plan.nodes;
+            if !self.wants(peer, id) || self.is_parted(peer, id) || self.paused(peer).is_some() {
+                reports.extend(is_asked.then_some(PeerReport::Unknown));
+                continue;
+            }
+            witness = Some(peer);
+            reports.push(match is_asked {
+                true => self.report_on_founder(peer, id),
+                false => Caller { cluster: CLUSTER, to: id, greeting: self.greeting(peer, id) }
+                    .report(id, CLUSTER, 0),
+            });
+        }
+        let arrival = Arrival::choose(
+            if self.plan.is_automatic { Past::MayCreate } else { Past::MustCreate },
+            &reports,
+        );
+        self.recorder.note(self.now, Some(id), || {
+            TraceKind::Note(format!("has no data, hears {reports:?}: {arrival:?}"))
+        });
+        if let (Arrival::Create, Some(peer)) = (arrival, witness) {
+            self.broken(("one history", format!("{id:?} founds a second cluster while {peer:?} dials it")));
+        }
+        matches!(arrival, Arrival::Create | Arrival::Enter)
+    }
+
+    fn report_on_founder(&mut self, peer: NodeId, founder: NodeId) -> PeerReport {
+        let node = self.node(peer);
+        let Some(running) = &mut node.running else { return PeerReport::Unknown };
+        let stored =
+            running.member.machine_mut().with_state(|state| state.member_table().get(&founder.0).cloned());
+        let has_run = stored.is_some_and(|it| it.has_started()) || node.known.levels.contains_key(&founder);
+        let is_member = running.replica().protocol().members_in_force().contains(founder);
+        let report = PeerReport::of(is_member.then_some(Listing { has_run, is_founder: true }));
+        if running.member.is_open() { report } else { report.while_replaying() }
+    }
+
+    /// A second process of a member connects to its peers from elsewhere; returns those that admit it.
+    pub(super) fn start_clone(&mut self, id: NodeId) -> Vec<NodeId> {
+        self.fault(Some(id), FaultKind::Clone, FaultDuration::AMoment, || {
+            "a copy of its directory is started elsewhere".to_owned()
+        });
+        let (process, mut peers) = (self.rng.next_u64(), self.voters());
+        peers.retain(|&peer| {
+            let (mut greeting, mut is_admitted) = (self.greeting(id, peer), false);
+            greeting.credentials = greeting.credentials.map(|original| Credentials { process, ..original });
+            if peer != id && self.paused(peer).is_none() && greeting.credentials.is_some() {
+                self.with(peer, |member, now| is_admitted = member.admit(now, greeting).is_ok());
+            }
+            is_admitted
+        });
+        peers.iter().for_each(|peer| self.displace(id, *peer));
+        peers
+    }
+
+    /// A member stops because of its directory.
+    pub(super) fn stop_for_directory(&mut self, id: NodeId, stop: &Stop) {
+        if self.is_judged(id) && !matches!(stop, Stop::RepairBlocked(_)) {
+            return self.stop(id, &stop.to_string());
+        }
+        self.counts.stopped += 1;
+        self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("stops: {stop}")));
+        if matches!(stop, Stop::RepairBlocked(_)) {
+            return self.succeed(id, self.plan.election / 4);
+        }
+        self.crash(id, None, Duration::ZERO);
+        self.node(id).health = Health::Dead(stop.to_string());
+    }
+}

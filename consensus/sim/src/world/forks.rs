@@ -1,0 +1,172 @@
+//! The last trial of a run with accidents: one that nobody present can see, so that a second history begins.
+//!
+//! The ledger ends there. When the two sides meet, the smaller one must stop, and the other must continue as one.
+
+use synod_core::{Described, NodeId, Protocol};
+
+use super::{LIVENESS_ELECTIONS_MAX, World};
+use crate::family::Family;
+use crate::faults::FaultKind;
+use crate::oracle::ledger::Judging;
+use crate::subject::Subject;
+use crate::trace::FaultDuration;
+
+impl<F: Family, S: Subject> World<F, S> {
+    /// Runs the trial of one of the run's accidents, if all voters serve.
+    pub(super) fn run_fork_trial(&mut self) {
+        let kinds: Vec<FaultKind> = self.plan.faults.kinds().filter(|kind| kind.is_accident()).collect();
+        if kinds.is_empty() || self.violation.is_some() {
+            return;
+        }
+        self.byte_takes = Default::default();
+        self.run_for(self.plan.answer * 3);
+        let mut voters = self.voters();
+        let is_whole = self.nodes.iter().all(|node| node.running.is_some() == voters.contains(&node.id));
+        if voters.len() < 3 || !is_whole || !voters.iter().all(|id| self.is_open(*id)) {
+            return;
+        }
+        let turn = self.rng.below(voters.len() as u64) as usize;
+        voters.rotate_left(turn);
+        let is_final = self.ledger.judging() == Judging::Places;
+        match (kinds[self.rng.below(kinds.len() as u64) as usize], &voters[..]) {
+            (FaultKind::Clone, _) => self.try_clone(voters[0]),
+            (FaultKind::LateMount, _) => self.start_alone_without_volume(&voters),
+            (FaultKind::MissedRestore, _) if is_final && self.plan.nodes > 1 => {
+                self.restore_all_but_one(&voters)
+            }
+            (FaultKind::Rollback, &[old, back, late]) if is_final => self.roll_back_unseen(old, back, late),
+            (FaultKind::Rollback, &[dead, back, writer, _, _]) if self.plan.is_automatic => {
+                self.block_a_repair(dead, back, writer);
+            }
+            (FaultKind::Rollback, _) if F::Protocol::REPAIR.is_none() => {
+                self.roll_back_without_repair(&voters)
+            }
+            _ => {}
+        }
+    }
+
+    fn begin_fork(&mut self, id: NodeId, kind: FaultKind, text: &str) {
+        self.is_forked = true;
+        self.fault(Some(id), kind, FaultDuration::AMoment, || text.to_owned());
+    }
+
+    /// Runs with writes at one member until `is_done`, or for the time in which a cluster must recover.
+    fn write_until(&mut self, at: NodeId, is_done: impl Fn(&mut Self) -> bool) -> bool {
+        (0..LIVENESS_ELECTIONS_MAX * 2).any(|_| {
+            self.submit(at);
+            self.run_for(self.plan.answer / 2);
+            is_done(self)
+        })
+    }
+
+    /// Whether a member applies more commands than `count`, by a margin.
+    fn passes(&mut self, at: NodeId, count: Option<u64>) -> bool {
+        self.write_until(at, |world| world.stands_behind(at) > count.map(|count| count + 3))
+    }
+
+    /// Checks that `odd` stops, and that the others continue.
+    fn expect_exclusion(&mut self, odd: NodeId, voters: &[NodeId]) {
+        let others: Vec<NodeId> = voters.iter().copied().filter(|id| *id != odd).collect();
+        if !self.write_until(others[0], |world| world.stopped(odd).is_some()) {
+            return self
+                .broken(("one history", format!("{odd:?} is on another history than {others:?}, and runs")));
+        }
+        if let Some((id, why)) = others.iter().find_map(|id| Some((id, self.stopped(*id)?.to_owned()))) {
+            return self.broken(("no stop without a cause", format!("{id:?} stops: {why}")));
+        }
+        let is_redundant = |id: &NodeId| {
+            let running = self.nodes[id.0 as usize - 1].running.as_ref();
+            running.is_some_and(|running| F::copies_on_majority(running.replica().protocol()))
+        };
+        let tolerates_loss = F::Protocol::losses_max(voters.len()) > 0 && others.iter().all(is_redundant);
+        if tolerates_loss && !self.passes(others[0], self.stands_behind(others[0])) {
+            self.broken(("termination", format!("{others:?} commit nothing after {odd:?} has stopped")));
+        }
+    }
+
+    fn try_clone(&mut self, id: NodeId) {
+        if let Some(peer) = self.start_clone(id).first() {
+            self.broken(("a member has one process", format!("{peer:?} admits a clone while {id:?} runs")));
+        }
+    }
+
+    /// After a power cut, the first founder starts first and without its volume.
+    fn start_alone_without_volume(&mut self, voters: &[NodeId]) {
+        let (first, empty) = (NodeId(1), self.empty_volume());
+        voters.iter().for_each(|id| self.take_down(*id));
+        self.begin_fork(first, FaultKind::LateMount, "starts alone, and without its volume");
+        self.swap_volume(first, empty);
+        self.bring_up(first);
+        for _ in 0..=self.rng.below(8) {
+            self.submit(first);
+            self.run_for(self.plan.answer / 2);
+        }
+        // With automatic replacement it waits for the other founders.
+        if self.node(first).running.is_some() {
+            voters.iter().for_each(|id| self.bring_up(*id));
+            self.expect_exclusion(first, voters);
+        }
+    }
+
+    /// The backup is that of the empty state, so the cluster keeps its ID.
+    fn restore_all_but_one(&mut self, voters: &[NodeId]) {
+        if F::Protocol::losses_max(voters.len()) == 0 {
+            return;
+        }
+        self.begin_fork(voters[0], FaultKind::MissedRestore, "is missed when the others are restored");
+        for id in &voters[1..] {
+            let empty = self.empty_volume();
+            self.swap_volume(*id, empty);
+            self.node(*id).is_restored = true;
+        }
+        self.expect_exclusion(voters[0], voters);
+    }
+
+    /// `old` and `back` commit while `late` is down. Then `back` is rolled back, and continues with `late`.
+    fn roll_back_unseen(&mut self, old: NodeId, back: NodeId, late: NodeId) {
+        let Some(copy) = self.copy_volume(back) else { return };
+        let common = Some(self.ledger.len() as u64 + 3);
+        self.take_down(late);
+        if !self.passes(old, common) {
+            return;
+        }
+        self.run_for(self.plan.answer);
+        self.crash(old, None, std::time::Duration::ZERO);
+        self.begin_fork(back, FaultKind::Rollback, "is rolled back while its only witness is down");
+        self.swap_volume(back, copy.volume);
+        self.bring_up(late);
+        if self.passes(late, common) {
+            self.bring_up(old);
+            self.expect_exclusion(old, &[late, back]);
+        }
+    }
+
+    fn roll_back_without_repair(&mut self, voters: &[NodeId]) {
+        let back = voters[0];
+        let Some(copy) = self.copy_volume(back) else { return };
+        self.crash(back, None, self.plan.election / 10);
+        self.run_for(self.plan.election * 4);
+        self.begin_fork(back, FaultKind::Rollback, "an older copy of its directory is put back");
+        self.swap_volume(back, copy.volume);
+        self.expect_exclusion(back, voters);
+    }
+
+    /// A repair after a rollback needs every voter, so with a dead one the member must be replaced.
+    fn block_a_repair(&mut self, dead: NodeId, back: NodeId, writer: NodeId) {
+        let Some(copy) = self.copy_volume(back) else { return };
+        self.passes(writer, self.stands_behind(writer));
+        if !self.put_back(back, copy) {
+            return;
+        }
+        self.node(back).replaces_itself = true;
+        self.take_down(dead);
+        let is_replaced =
+            |world: &mut Self| world.occupant(back) != back && world.is_open(world.occupant(back));
+        if !self.write_until(writer, is_replaced) {
+            self.broken((
+                "a blocked repair ends",
+                format!("{back:?} is not replaced while {dead:?} is down"),
+            ));
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The peer port of a process that is not a member yet.
+//!
+//! It notes the members that dial it: they reveal a cluster that has outgrown this process's list of founders.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use synod_core::NodeId;
+use synod_net::{Identity, Inbound, PageFuture, PeerListener, Transport};
+use synod_node::{Caller, Greeting, LinkEvent, MEMBERS_MAX, PeerReport, Rejection};
+use tokio::sync::oneshot;
+
+use super::Pages;
+
+/// How long the only founder listens before it creates its cluster. Members dial a closed port ten times a second.
+const LISTEN_BEFORE_FOUNDING: Duration = Duration::from_millis(400);
+
+/// Peer ports that admit nobody.
+pub struct ArrivalPort {
+    receiver: Arc<Receiver>,
+    transport: Transport,
+}
+
+struct Receiver {
+    pages: Pages,
+    hosts: Vec<String>,
+    callers: Mutex<BTreeMap<Vec<String>, Caller>>,
+}
+
+impl ArrivalPort {
+    /// Serves these pages on the ports. A peer's wildcard certificate may stand for `hosts`.
+    #[must_use]
+    pub fn open(
+        identity: Identity,
+        listeners: Vec<PeerListener>,
+        pages: Pages,
+        hosts: Vec<String>,
+    ) -> ArrivalPort {
+        let receiver = Arc::new(Receiver { pages, hosts, callers: Mutex::default() });
+        ArrivalPort { transport: Transport::start(identity, listeners, receiver.clone()), receiver }
+    }
+
+    /// The members that have dialled this address.
+    #[must_use]
+    pub fn callers(&self) -> Vec<Caller> {
+        self.receiver.callers.lock().values().cloned().collect()
+    }
+
+    /// Closes the ports, and waits until they can be bound again.
+    pub async fn close(self) {
+        self.transport.close().await;
+    }
+
+    /// For the only founder of a cluster, which has nobody to ask: listens, and returns what the callers show.
+    pub async fn listen(
+        identity: Identity,
+        listeners: Vec<PeerListener>,
+        founders_digest: u64,
+    ) -> Vec<PeerReport> {
+        let Identity { me, cluster, .. } = identity;
+        let hosts = identity.addresses.iter().map(|address| address.host.clone()).collect();
+        let port = ArrivalPort::open(identity, listeners, Box::new(|_, _| None), hosts);
+        tokio::time::sleep(LISTEN_BEFORE_FOUNDING).await;
+        let reports =
+            port.callers().iter().map(|caller| caller.report(me, cluster, founders_digest)).collect();
+        port.close().await;
+        reports
+    }
+}
+
+impl Inbound for Receiver {
+    fn intercept(&self, caller: &Caller) -> bool {
+        let mut callers = self.callers.lock();
+        if callers.len() < MEMBERS_MAX {
+            callers.insert(caller.greeting.addresses.clone(), caller.clone());
+        }
+        true
+    }
+
+    fn expected_hosts(&self) -> Vec<String> {
+        self.hosts.clone()
+    }
+
+    fn page(&self, path: &str, query: &str) -> Option<PageFuture> {
+        (self.pages)(path, query)
+    }
+
+    // No peer gets this far.
+    fn admit(&self, _: Greeting, _: oneshot::Sender<Result<(), Rejection>>) {}
+
+    fn link(&self, _: NodeId, _: LinkEvent) {}
+
+    fn deliver(&self, _: NodeId, _: &mut Vec<Bytes>) {}
+}

@@ -1,0 +1,26 @@
+//! Operators' accidents with data directories.
+
+use std::collections::BTreeSet;
+
+use synod_sim::faults::FaultKind;
+use synod_sim::sweep::Proceed;
+use synod_store_sim::protocols::ALL;
+
+use crate::{run_options, seeds};
+
+/// Every accident happens, among crashes, partitions and growth, and none splits a cluster or stalls it.
+#[test]
+fn a_cluster_keeps_one_history() {
+    let options =
+        run_options("rollback,late-mount,clone,missed-restore,growth,kill,power,partition,snapshots", 8);
+    let mut happened = BTreeSet::new();
+    for simulator in ALL {
+        let report = simulator.campaign(&mut (0..seeds(40)), &options, &mut |_, outcome| {
+            happened.extend(outcome.counts.faults.keys().copied().filter(|kind| kind.is_accident()));
+            Proceed::Yes
+        });
+        let report = report.expect("it runs");
+        assert!(report.failures.is_empty(), "{}", report.table());
+    }
+    assert_eq!(happened, FaultKind::ALL.iter().copied().filter(|kind| kind.is_accident()).collect());
+}
