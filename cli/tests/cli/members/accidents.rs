@@ -184,18 +184,23 @@ fn a_clone_stops() {
 /// for the second time.
 #[test]
 fn a_member_that_a_restore_has_missed_stops() {
-    let cluster = start(3, &[]);
+    // The members that joined later get other IDs in a restore.
+    let cluster = grown(&[]);
+    let list = cluster.members[2]
+        .flags()
+        .into_iter()
+        .rfind(|flag| flag.starts_with("--initial-cluster="))
+        .expect("a list");
     let backup = cluster.directory().join("backup.db").display().to_string();
     assert!(synod(&["--endpoints", &cluster.members[0].endpoint(), "snapshot", "save", &backup]).0);
     let restore = |member: &Member| {
         fs::remove_dir_all(&member.data).expect("removed");
-        let kept =
-            ["--name", "--data-dir", "--initial-cluster=", "--initial-cluster-token", "--initial-advertise"];
+        let kept = ["--name", "--data-dir", "--initial-cluster-token", "--initial-advertise"];
         let flags = member.flags();
         let flags =
             flags.iter().map(String::as_str).filter(|flag| kept.iter().any(|it| flag.starts_with(it)));
         let (is_done, said) =
-            synod(&["snapshot", "restore", &backup].into_iter().chain(flags).collect::<Vec<_>>());
+            synod(&["snapshot", "restore", &list, &backup].into_iter().chain(flags).collect::<Vec<_>>());
         assert!(is_done, "{said}");
         member.start();
     };

@@ -105,8 +105,8 @@ async fn serve(
         // Without an answer the member is stopping.
         let Ok(admitted) = admitted.await else { return Ok(()) };
         objection = admitted.err().map(|rejection| rejection.to_string()).or(objection);
-    } else if caller.to == identity.me && caller.cluster != identity.cluster {
-        shared.inbound.other_cluster(caller.greeting);
+    } else if caller.cluster != identity.cluster {
+        shared.inbound.other_cluster(caller);
     }
     if let Some(why) = objection {
         let addresses = hello.greeting().addresses;

@@ -1,4 +1,4 @@
-//! What the handshake shows: a second process of one member, or a member of another cluster with the same ID.
+//! What the handshake shows: a second process of one member, or a member of another cluster.
 
 use synod_core::{Described, NodeId, Time};
 
@@ -7,7 +7,7 @@ use crate::claim::{Credentials, Verdict};
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;
 use crate::vacancy::overlap;
-use crate::{Application, Greeting, Host, LinkEvent, Node, Rejection, Stop};
+use crate::{Application, Caller, Greeting, Host, LinkEvent, Node, Rejection, Stop};
 
 /// A process is alive until it has missed this many of its claims.
 const CLAIMS_MISSED: u32 = 3;
@@ -79,19 +79,22 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         });
     }
 
-    /// Processes the greeting of a process that has dialled this member's ID, but has another cluster ID. A restore
-    /// changes that ID, and keeps those of the members.
-    pub fn greeted_by_other_cluster(&mut self, now: Time, greeting: &Greeting) {
+    /// Processes the call of a process with another cluster ID. A restore changes that ID, and keeps the addresses.
+    pub fn greeted_by_other_cluster(&mut self, now: Time, caller: &Caller) {
+        let greeting = &caller.greeting;
         let is_related = |it: &Credentials| it.founders_digest == self.settings.founders_digest;
         let Some(theirs) = greeting.credentials.filter(is_related) else { return };
         self.with_guard(|node, guard| {
-            if theirs.has_history && node.roster.is_known(greeting.from) {
-                node.report_conflict(guard, greeting.from, theirs.process, "it has another cluster ID");
-            }
-            if theirs.expected_directory.is_some_and(|expected| node.is_stray_founder(guard, expected)) {
+            let expected = theirs.expected_directory.filter(|_| caller.to == node.id());
+            if expected.is_some_and(|expected| node.is_stray_founder(guard, expected)) {
                 node.exclude(guard, Exclusion::OtherHistory(greeting.from));
-            } else if theirs.is_restored && node.roster.is_member(greeting.from) {
-                guard.restored_elsewhere.insert(greeting.from, now);
+            }
+            let Some(peer) = node.roster.member_at(&greeting.addresses) else { return };
+            if theirs.has_history {
+                node.report_conflict(guard, peer, theirs.process, "it has another cluster ID");
+            }
+            if theirs.is_restored {
+                guard.restored_elsewhere.insert(peer, now);
             }
         });
     }

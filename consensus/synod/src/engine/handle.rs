@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use synod_core::{Described, Members, NodeId, Time};
 use synod_net::{Address, Inbound, PageFuture, PeerNumbers, Transport};
-use synod_node::{Credentials, Greeting, LinkEvent, Node, Rejection};
+use synod_node::{Caller, Credentials, Greeting, LinkEvent, Node, Rejection};
 use tokio::sync::{oneshot, watch};
 
 use super::clock::Clock;
@@ -262,8 +262,8 @@ impl<W: Send + 'static> Inbound for PeerPort<W> {
         let _ = self.inbox.push(Event::Greeting(greeting, answer));
     }
 
-    fn other_cluster(&self, greeting: Greeting) {
-        let _ = self.inbox.push(Event::OtherCluster(greeting));
+    fn other_cluster(&self, caller: Caller) {
+        let _ = self.inbox.push(Event::OtherCluster(caller));
     }
 
     fn credentials(&self, to: NodeId, answer: oneshot::Sender<Option<Credentials>>) {

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use synod_core::{Lsn, NodeId};
 use synod_node::{
-    Credentials, DiskEvent, Failure, Greeting, LinkEvent, MemberReply, MemberRequest, Place, Rejection,
+    Caller, Credentials, DiskEvent, Failure, Greeting, LinkEvent, MemberReply, MemberRequest, Place,
+    Rejection,
 };
 use tokio::sync::{Notify, oneshot};
 
@@ -32,7 +33,7 @@ pub(crate) enum Event<W> {
     /// A peer connects.
     Greeting(Greeting, oneshot::Sender<Result<(), Rejection>>),
     /// A process of another cluster has dialled this member.
-    OtherCluster(Greeting),
+    OtherCluster(Caller),
     /// This member connects to a peer.
     Credentials(NodeId, oneshot::Sender<Option<Credentials>>),
     /// The connection to a peer has changed.

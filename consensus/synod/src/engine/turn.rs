@@ -222,7 +222,7 @@ impl<P: Described, S: Service> Turn<P, S> {
                 // The peer may have disconnected.
                 Event::Greeting(greeting, answer) => _ = answer.send(node.admit(now, greeting)),
                 Event::Credentials(to, answer) => _ = answer.send(node.credentials(to)),
-                Event::OtherCluster(greeting) => node.greeted_by_other_cluster(now, &greeting),
+                Event::OtherCluster(caller) => node.greeted_by_other_cluster(now, &caller),
                 Event::Link(peer, event) => node.link(now, peer, event),
                 Event::MoveLeader(to, answer) => node.move_leader(now, to, answer),
                 Event::HandOver(answer) => node.hand_over(now, answer),
