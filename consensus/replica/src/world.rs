@@ -108,6 +108,10 @@ pub trait Io<P: Protocol, M: Machine> {
     /// [`Replica::save_failed`](crate::Replica::save_failed).
     fn save(&mut self, at: Index, frozen: M::Frozen);
 
+    /// Deletes a peer's snapshot that was not needed after all, before any later save or piece. By default it stays until
+    /// the next checkpoint.
+    fn discard(&mut self, _at: Index) {}
+
     /// Writes a piece of a peer's snapshot, then calls [`Replica::staged`](crate::Replica::staged); after the
     /// last piece, once the whole is verified, [`Replica::installed`](crate::Replica::installed); on failure
     /// [`Replica::stage_failed`](crate::Replica::stage_failed). A piece at offset 0 starts a new transfer.

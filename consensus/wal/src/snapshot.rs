@@ -47,6 +47,15 @@ impl Snapshots {
         Ok(Incoming::new(writer, total))
     }
 
+    /// Deletes the snapshot at `at`, on which no log may stand.
+    ///
+    /// # Errors
+    /// If it cannot be deleted.
+    pub fn remove(&self, at: Index) -> std::io::Result<()> {
+        let _freed_afterwards = self.disk.retire(&names::snapshot(at));
+        self.disk.remove(&names::snapshot(at))
+    }
+
     /// Opens the snapshot at `at`.
     ///
     /// # Errors

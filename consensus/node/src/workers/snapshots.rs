@@ -18,6 +18,8 @@ pub enum SnapshotJob<F> {
     Stage(Piece),
     /// As [`SnapshotJob::Stage`], for the first piece of a snapshot that goes to the state machine's own files.
     Convert(Piece, Box<dyn Intake>),
+    /// Deletes a peer's snapshot that was not needed.
+    Discard(Index),
 }
 
 /// Keeps the files that a snapshot names while it can be read, even if its own file was deleted.
@@ -75,8 +77,13 @@ impl SnapshotWorker {
     ///
     /// # Errors
     /// If the directory could not be synced, on which the log depends, too.
-    pub fn run(&mut self, job: SnapshotJob<impl Frozen>) -> Result<DiskEvent, LogError> {
-        match job {
+    pub fn run(&mut self, job: SnapshotJob<impl Frozen>) -> Result<Option<DiskEvent>, LogError> {
+        let outcome = match job {
+            SnapshotJob::Discard(at) => {
+                // Otherwise the next checkpoint deletes it.
+                let _ = self.snapshots.remove(at);
+                return Ok(None);
+            }
             SnapshotJob::Save(at, frozen) => match self.write(at, |out| frozen.save(at, out)) {
                 Ok((snapshot, ())) => Ok(DiskEvent::Saved(snapshot)),
                 Err(error) => {
@@ -87,7 +94,8 @@ impl SnapshotWorker {
             },
             SnapshotJob::Stage(piece) => self.receive(&piece, None),
             SnapshotJob::Convert(piece, intake) => self.receive(&piece, Some(intake)),
-        }
+        };
+        outcome.map(Some)
     }
 
     fn write<T>(

@@ -1,10 +1,12 @@
 //! The snapshots of a replica: when to take one, which one the log stands on, and transfers to and from peers.
 
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use synod_core::repair::LogNeed;
 use synod_core::{
-    Delivery, Index, Input, Lsn, Machine, NodeId, Protocol, SnapshotPlaces, SnapshotRef, Special, Time,
+    Delivery, Index, Input, Lsn, Machine, NodeId, Protocol, SnapshotPlaces, SnapshotRef, SnapshotSource,
+    Special, Time,
 };
 
 use super::{Limits, Replica};
@@ -43,6 +45,8 @@ pub(super) struct Snapshots<P: Protocol> {
     pub(super) transfers: Transfers<P::Message>,
     lagging_peers: LaggingPeers,
     incoming: Incoming<P::Message>,
+    /// The snapshots that peers have sent, which the protocol may have ignored.
+    received: Vec<(Index, Weak<dyn SnapshotSource>)>,
     /// The number of pieces that the disk has been given and has not finished.
     pub(super) unstaged: usize,
     /// Packets of transfers that leave with the next flush.
@@ -77,6 +81,7 @@ impl<P: Protocol> Snapshots<P> {
             transfers: Transfers::new(limits.transfer, first_transfer),
             lagging_peers: LaggingPeers::new(limits.transfer.patience),
             incoming: Incoming::new(limits.transfer.patience),
+            received: Vec::new(),
             unstaged: 0,
             packets: Vec::new(),
             pieces: Vec::new(),
@@ -98,6 +103,7 @@ impl<P: Protocol> Snapshots<P> {
 
     /// A peer's snapshot becomes the newest one.
     pub(super) fn stand_on(&mut self, snapshot: SnapshotRef) {
+        self.bases.begun(snapshot.at);
         self.growth.restart(snapshot.at);
         self.growth.measured(snapshot.bytes);
         self.newest = Some(snapshot);
@@ -111,6 +117,21 @@ impl<P: Protocol> Snapshots<P> {
     /// A repair writes the log again, so a snapshot that has failed is not tried again.
     pub(super) fn forget_retry(&mut self) {
         (self.write_failed, self.write_again_at, self.ahead) = (false, None, None);
+    }
+
+    /// Deletes the ignored snapshots of peers, which may take the room that the next one needs.
+    fn discard_ignored<M: Machine>(&mut self, io: &mut impl Io<P, M>) {
+        let is_writing = self.writing.is_some() || self.unstaged > 0;
+        if is_writing || !P::HAS_ONE_ORDER {
+            return;
+        }
+        let in_use: Vec<_> =
+            self.received.iter().filter(|(_, it)| it.strong_count() > 0).map(|(at, _)| *at).collect();
+        for (at, _) in self.received.extract_if(.., |(at, _)| !in_use.contains(at)) {
+            if !self.bases.contains(at) && self.newest.as_ref().is_none_or(|newest| newest.at < at) {
+                io.discard(at);
+            }
+        }
     }
 
     /// When the next retry is due.
@@ -252,6 +273,11 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     pub fn installed(&mut self, now: Time, from: NodeId, transfer: TransferId, snapshot: SnapshotRef) {
         self.snapshots.unstaged = self.snapshots.unstaged.saturating_sub(1);
         self.snapshots.packets.push((from, Packet::Arrived { transfer }));
+        let newest = self.snapshots.newest.as_ref().map(|newest| newest.at);
+        self.snapshots
+            .received
+            .retain(|(at, source)| source.strong_count() > 0 || Some(*at) > newest && *at != snapshot.at);
+        self.snapshots.received.push((snapshot.at, Arc::downgrade(&snapshot.source)));
         if let Some(message) = self.snapshots.incoming.finish(from, transfer) {
             self.step(now, Input::Installed { from, message, snapshot });
         }
@@ -326,6 +352,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let failed = std::mem::take(&mut self.snapshots.write_failed);
         let again = self.snapshots.write_again_at.take_if(|due| *due <= now).is_some();
         if failed || again {
+            self.snapshots.discard_ignored(world.io());
             // Used if this attempt ends without a result.
             self.snapshots.write_again_at = Some(now + SAVE_AGAIN_AFTER);
         }

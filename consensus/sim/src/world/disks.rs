@@ -107,7 +107,8 @@ impl<F: Family, S: Subject> World<F, S> {
         // If a replica reports that it does not wait for its disk, notifications may be delayed without an
         // effect.
         let is_due = running.member.deadline().is_some_and(|deadline| deadline <= own);
-        let nothing_else = notices.iter().all(|notice| matches!(notice, DiskEvent::Durable(_)));
+        let nothing_else =
+            !notices.is_empty() && notices.iter().all(|notice| matches!(notice, DiskEvent::Durable(_)));
         // The steps of a membership change are polled in any flush.
         let polls = self.plan.changes_members();
         let expects_nothing = nothing_else && !is_due && !polls && !running.member.awaits_disk();

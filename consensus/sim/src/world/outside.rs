@@ -154,6 +154,10 @@ impl<P: Protocol, M: Auditable> Io<P, Audited<M>> for Effects<P, M> {
         self.snapshots.push(SnapshotJob::Save(at, frozen));
     }
 
+    fn discard(&mut self, at: Index) {
+        self.snapshots.push(SnapshotJob::Discard(at));
+    }
+
     fn stage(&mut self, piece: Piece) {
         self.snapshots.push(SnapshotJob::Stage(piece));
     }

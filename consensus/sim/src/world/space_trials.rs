@@ -4,6 +4,7 @@
 //! kept values can be rewritten at a time; further writes do not fill its memory; and it continues when there is room.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use synod_core::{Described as _, NodeId};
 
@@ -80,8 +81,9 @@ impl<F: Family, S: Subject> World<F, S> {
         self.run_for(self.plan.election * 4);
         self.fill(writer, 0..KEYS / 4)?;
         self.bring_up(member);
+        self.run_for(Duration::from_micros(1));
         self.usage(member)?;
-        self.crowd(member, KEYS / 2 * (VALUE_BYTES + KEY_BYTES))?;
+        self.crowd(member, KEYS / 2 * VALUE_BYTES + 2 * KEYS * KEY_BYTES)?;
         let decided = self.ledger.len() as u64;
         self.expect_soon(member, "a lagging member fits on its volume", |world| {
             world.submit(writer);

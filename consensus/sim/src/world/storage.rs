@@ -223,6 +223,6 @@ impl<P: Protocol, Z: synod_core::Frozen> Storage<P, Z> {
     pub(crate) fn finish_snapshot(&mut self) -> Result<(), LogError> {
         self.snapshot_busy = false;
         let job = self.snapshot_jobs.pop_front().expect("a job was started");
-        self.snapshots.run(job).map(|event| self.host.events.push(event))
+        self.snapshots.run(job).map(|event| self.host.events.extend(event))
     }
 }

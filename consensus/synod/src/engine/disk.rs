@@ -140,6 +140,11 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
         self.snapshots.push(BackgroundJob::Snapshot(SnapshotJob::Convert(piece, intake)));
     }
 
+    /// Deletes a peer's snapshot that was not needed.
+    pub(crate) fn discard(&self, at: Index) {
+        self.snapshots.push(BackgroundJob::Snapshot(SnapshotJob::Discard(at)));
+    }
+
     /// Runs `work` on the snapshot thread, in order.
     pub(crate) fn in_background(&self, work: impl FnOnce() + Send + 'static) {
         self.snapshots.push(BackgroundJob::Run(Box::new(work)));
@@ -327,7 +332,8 @@ impl<F: Frozen, W> Saver<F, W> {
                 match job {
                     BackgroundJob::Run(work) => work(),
                     BackgroundJob::Snapshot(job) => match self.worker.run(job) {
-                        Ok(event) => self.report(event, started.elapsed()),
+                        Ok(None) => {}
+                        Ok(Some(event)) => self.report(event, started.elapsed()),
                         Err(error) => return report_failure(&self.inbox, &error),
                     },
                 }

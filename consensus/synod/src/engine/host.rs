@@ -180,6 +180,10 @@ impl<P: Protocol, S: Service> Io<P, S::Machine> for EngineHost<P, S> {
         self.disk.save(at, frozen);
     }
 
+    fn discard(&mut self, at: Index) {
+        self.disk.discard(at);
+    }
+
     fn stage(&mut self, piece: Piece) {
         match (piece.offset == 0).then(|| self.service.intake(piece.at, piece.total)).flatten() {
             Some(intake) => self.disk.convert(piece, intake),
