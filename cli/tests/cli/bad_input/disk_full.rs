@@ -163,7 +163,9 @@ fn a_repair_fits_on_the_volume() {
         files.sort_by_key(std::fs::DirEntry::file_name);
         files.iter().take(lost).for_each(|file| std::fs::remove_file(file.path()).expect("deleted"));
         let mut repaired = revived(&cluster);
-        assert!((0..360).all(|key| repaired.read(&format!("k{key}")).expect("read") == Some(value(key))));
+        assert!(
+            (0..360).all(|key| repaired.read(&format!("k{key}")).expect("read") == Some(base64(value(key))))
+        );
         assert!(member.log().matches("received a peer's snapshot").count() > round);
     }
 }
@@ -193,7 +195,7 @@ fn while_it_saves_a_snapshot() {
     let Some(disk) = Mounted::at(&member.data, "16m") else { return skipped() };
     member.add_flags([format!("--wal-dir={}", cluster.directory().join("log").display())]);
     let mut client = revived(&cluster);
-    client.put("kept", &value(1)).expect("there is room");
+    client.put("kept", "1").expect("there is room");
     let mut ballast = Vec::new();
     until("a snapshot fails", || {
         // An earlier snapshot may free some space meanwhile.
