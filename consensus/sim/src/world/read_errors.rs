@@ -91,14 +91,22 @@ impl<F: Family, S: Subject> World<F, S> {
             let offset = rng.between(range.start, range.end - 1) as usize;
             if rng.chance(0.5) { disk.make_unreadable(name, offset) } else { disk.flip(name, offset * 8) }
         }
-        if !own.scrub() {
-            return self.broken(("the scrub is right", format!("{id:?} does not find its damaged values")));
-        }
         self.note_read_error(
             id,
             &format!("{} blocks of its values are damaged; copies: {copies:?}", parts.len()),
         );
         self.schedule_repair_step(id);
+        // Snapshots would seldom meet a repair by themselves: one begins just before the scrub, or just after it.
+        let moment = rng.below(3);
+        if moment == 0 {
+            self.with(id, |member, _| member.rewrite_files());
+        }
+        if self.own_files(id).is_some_and(|own| !own.scrub()) && moment > 0 {
+            return self.broken(("the scrub is right", format!("{id:?} does not find its damaged values")));
+        }
+        if moment == 1 {
+            self.with(id, |member, _| member.rewrite_files());
+        }
     }
 
     fn note_read_error(&mut self, id: NodeId, text: &str) {
