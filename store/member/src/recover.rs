@@ -249,7 +249,8 @@ impl<P: Served> StoppedMember<'_, P> {
             None => decided.clone(),
         };
         let lost = AppliedFile::synced_before(directory).saturating_sub(sequence);
-        let losses = (lost > 0).then(|| format!("the last {lost} records of the log")).into_iter().collect();
+        let losses =
+            (lost > 0).then(|| format!("records at the end of the log: {lost}")).into_iter().collect();
         Ok(Holding { losses, ..self.holding(voters, decided, everything) })
     }
 
@@ -271,7 +272,7 @@ impl<P: Served> StoppedMember<'_, P> {
             // Only the protocol knows what its records mean, and it cannot skip one.
             let unused = found.records.drain(log.consistent..).count();
             losses.extend(
-                (unused > 0).then(|| format!("{unused} readable records of the log after its first gap")),
+                (unused > 0).then(|| format!("readable records of the log after its first gap: {unused}")),
             );
             if log.consistent > 0 {
                 let halt = self.replay_on(&mut store, log.snapshot, found).err();

@@ -37,7 +37,7 @@ pub(crate) fn snapshot_state(
         let start = gap.start();
         losses.push(format!("changes between revision {start} and {end}; their keys are absent or outdated"));
     }
-    losses.extend((log.lost > 0).then(|| format!("{} records of the log", log.lost)));
+    losses.extend((log.lost > 0).then(|| format!("records of the log: {}", log.lost)));
     losses.extend(log.is_end_lost.then(|| "the end of the log, with any writes that it held".to_owned()));
     Ok(store)
 }
@@ -90,18 +90,17 @@ impl Entries {
         while let Some((at, entry)) = self.entries.pop_first() {
             if at > self.applied.next() {
                 losses.push(format!(
-                    "log entries {} to {}, after revision {}; later writes are applied without them, so their \
+                    "{}, after revision {}; later writes are applied without them, so their \
                      revisions and the outcome of transactions may differ (--decided leaves them out)",
-                    self.applied.next().0,
-                    at.previous().0,
+                    name_entries(self.applied.next(), at.previous()),
                     store.revision()
                 ));
             }
             self.apply(&entry, store, losses);
         }
         if self.applied < self.committed {
-            let (from, to) = (self.applied.next().0, self.committed.0);
-            losses.push(format!("log entries {from} to {to}, after revision {}", store.revision()));
+            let entries = name_entries(self.applied.next(), self.committed);
+            losses.push(format!("{entries}, after revision {}", store.revision()));
         }
         self.applied > before
     }
@@ -125,4 +124,8 @@ impl Entries {
             ));
         }
     }
+}
+
+fn name_entries(Index(first): Index, Index(last): Index) -> String {
+    if first == last { format!("log entry {first}") } else { format!("log entries {first} to {last}") }
 }
