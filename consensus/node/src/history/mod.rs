@@ -178,7 +178,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             Envelope::Packet(Packet::Chunk(_)) if self.replica.repair_status().is_some() => {
                 verdict >= Verdict::SameHistory
             }
-            Envelope::Packet(Packet::Held { .. } | Packet::Arrived { .. } | Packet::Rejected { .. }) => {
+            Envelope::Service(_)
+            | Envelope::Packet(Packet::Held { .. } | Packet::Arrived { .. } | Packet::Rejected { .. }) => {
                 verdict >= Verdict::SameHistory
             }
             _ => verdict == Verdict::Accepted && guard.phase == Phase::Running,

@@ -19,6 +19,7 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         self.byte_takes = Default::default();
+        self.nodes.iter().for_each(|node| node.disk.set_capacity(u64::MAX));
         self.run_for(self.plan.answer * 3);
         let mut voters = self.voters();
         let is_whole = self.nodes.iter().all(|node| node.running.is_some() == voters.contains(&node.id));
