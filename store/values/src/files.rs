@@ -16,6 +16,7 @@ use synod_wal::Disk;
 
 use crate::block;
 use crate::cache::Cache;
+use crate::options::Options;
 use crate::run::{Block, Run, Sealed};
 use crate::scratch::Scratch;
 use crate::segment::{self, HEADER, Segment, Shared, within};
@@ -27,39 +28,6 @@ const RUNS_AT_ONCE: usize = 4;
 const SEAL_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// With more snapshots than this on record, a sweep asks the disk which are left.
 const SNAPSHOTS_USUAL: usize = 4;
-
-/// Sizes and choices. Files that were written with any of them can be read with any other.
-#[derive(Clone, Copy, Debug)]
-pub struct Options {
-    /// Shorter values stay in memory, next to their keys.
-    pub value_bytes_min: usize,
-    /// A block ends with the value that makes it this long. Longer ones compress better, and take longer to read.
-    pub block_bytes: usize,
-    /// The same for a run.
-    pub run_bytes: usize,
-    /// The same for a segment, after compression.
-    pub segment_bytes: u64,
-    /// With more bytes waiting for their seal, the thread that appends values seals them.
-    pub unsealed_bytes_max: u64,
-    /// The size of the cache.
-    pub cache_bytes: usize,
-    /// Whether snapshots name sealed runs. Otherwise they hold all values, and are the same on every member.
-    pub are_linked: bool,
-}
-
-impl Default for Options {
-    fn default() -> Options {
-        Options {
-            value_bytes_min: 384,
-            block_bytes: 16 << 10,
-            run_bytes: 1 << 20,
-            segment_bytes: 32 << 20,
-            unsealed_bytes_max: 32 << 20,
-            cache_bytes: 32 << 20,
-            are_linked: true,
-        }
-    }
-}
 
 /// Figures for metrics.
 #[derive(Clone, Copy, Debug, Default)]

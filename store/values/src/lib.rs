@@ -18,6 +18,7 @@
 mod block;
 mod cache;
 mod files;
+mod options;
 mod reader;
 mod reception;
 mod reclaim;
@@ -26,11 +27,13 @@ mod run;
 mod scan;
 mod scratch;
 mod segment;
+mod space;
 mod table;
 mod values;
 mod volume;
 
-pub use files::{Files, Numbers, Options};
+pub use files::{Files, Numbers};
+pub use options::Options;
 pub use reader::{Place, Reader, Stored};
 pub use reception::Reception;
 pub use reclaim::{Pace, Reclaimed, Remainder};

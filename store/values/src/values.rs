@@ -7,7 +7,8 @@ use bytes::Bytes;
 
 use crate::Rev;
 use crate::block::{self, Plain};
-use crate::files::{Files, Options};
+use crate::files::Files;
+use crate::options::Options;
 use crate::reader::Place;
 use crate::run::{Run, find_in};
 

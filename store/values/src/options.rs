@@ -1,0 +1,34 @@
+//! The options of the files of values.
+
+/// Sizes and choices. Files that were written with any of them can be read with any other.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// Shorter values stay in memory, next to their keys.
+    pub value_bytes_min: usize,
+    /// A block ends with the value that makes it this long. Longer ones compress better, and take longer to read.
+    pub block_bytes: usize,
+    /// The same for a run.
+    pub run_bytes: usize,
+    /// The same for a segment, after compression.
+    pub segment_bytes: u64,
+    /// With more bytes waiting for their seal, the thread that appends values seals them.
+    pub unsealed_bytes_max: u64,
+    /// The size of the cache.
+    pub cache_bytes: usize,
+    /// Whether snapshots name sealed runs. Otherwise they hold all values, and are the same on every member.
+    pub are_linked: bool,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            value_bytes_min: 384,
+            block_bytes: 16 << 10,
+            run_bytes: 1 << 20,
+            segment_bytes: 32 << 20,
+            unsealed_bytes_max: 32 << 20,
+            cache_bytes: 32 << 20,
+            are_linked: true,
+        }
+    }
+}
