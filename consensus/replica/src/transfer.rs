@@ -430,7 +430,7 @@ mod tests {
             Effect::Fetch(job) => job(),
             Effect::Unreadable(error) => panic!("{error}"),
         });
-        assert!(matches!(lengths[..], [..100, 9000..]), "{lengths:?}");
+        assert!(matches!(lengths[..], [(..100), (9000..)]), "{lengths:?}");
     }
 
     /// A peer that answers without progress is waited for, but not for ever.
