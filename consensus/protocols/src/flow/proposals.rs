@@ -89,7 +89,11 @@ impl<T: Copy + Ord> Proposals<T> {
         }
         // Nearly always the oldest. A missing one was proposed before a restart.
         let Some(place) = self.waiting.iter().position(|proposed| proposed.is(commands)) else { return };
-        for void in self.waiting.drain(..=place).take(place) {
+        // Those for an earlier leader wait for their own proof, after which they can be proposed again.
+        let term = self.waiting[place].term;
+        let older =
+            self.waiting.iter().take_while(|proposed| proposed.is_unsettled && proposed.term < term).count();
+        for void in self.waiting.drain(older..=place).take(place - older) {
             void.end(out);
         }
     }
