@@ -232,14 +232,16 @@ async fn serve<P: Served>(
         admitted = replace::prepare::<P>(settings, &security, loss) => admitted?,
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
     };
-    if admitted.is_none() {
-        joining::listen_if_only_founder(settings, &security).await?;
-    }
+
     let clients = listen_all(settings, "listen-client-urls", &settings.ports.clients, client_tls.as_ref())?;
     let port = clients.iter().find_map(|client| client.listener.port()).unwrap_or_default();
     let http = listen_all(settings, "listen-client-http-urls", &settings.ports.http, client_tls.as_ref())?;
-    let peers = listen_peers(settings)?;
+
     let metrics = listen_all(settings, "listen-metrics-urls", &settings.ports.metrics, client_tls.as_ref())?;
+    if admitted.is_none() {
+        joining::listen_if_only_founder(settings, &security).await?;
+    }
+    let peers = listen_peers(settings)?;
     let lock = LayoutLock::take(&settings.data_dir)?;
     layout::settle(&settings.data_dir, &lock)?;
     take_over::restored::<P>(settings, &lock)?;

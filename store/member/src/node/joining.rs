@@ -83,6 +83,7 @@ pub(crate) async fn listen_if_only_founder(
     if !founds_alone || has_data || settings.protocol.disk_loss != DiskLoss::Forbidden {
         return Ok(());
     }
+    let listeners = listen_peers(settings)?;
     // A directory that cannot be used is reported first.
     let _lock = LayoutLock::take(&settings.data_dir)?;
     let founder = Membership::from_flags(settings);
@@ -93,7 +94,7 @@ pub(crate) async fn listen_if_only_founder(
         addresses: founder.own_addresses(&[]),
         security: security.clone(),
     };
-    may_found(settings, founder.member, &ArrivalPort::listen(identity, listen_peers(settings)?, 0).await)
+    may_found(settings, founder.member, &ArrivalPort::listen(identity, listeners, 0).await)
 }
 
 fn may_found(settings: &Settings, id: NodeId, reports: &[PeerReport]) -> Result<(), MemberError> {
