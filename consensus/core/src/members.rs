@@ -87,8 +87,10 @@ impl Members {
 
     /// All members, each once, in ascending order.
     pub fn all(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let everybody: BTreeSet<NodeId> =
+        let mut everybody: Vec<NodeId> =
             self.voters.iter().chain(&self.outgoing).chain(&self.learners).copied().collect();
+        everybody.sort_unstable();
+        everybody.dedup();
         everybody.into_iter()
     }
 

@@ -231,6 +231,10 @@ impl Roster {
         if self.level < needed {
             return Some(self.me);
         }
+        // Every older release is barred then.
+        if self.level_in_use >= needed.max(Level::HISTORIES) {
+            return None;
+        }
         let mut members = self.latest.all().chain(self.in_force.all());
         members.find(|id| {
             let knows = *id == self.me || self.level_of(*id).is_some_and(|level| level >= needed);
@@ -327,9 +331,9 @@ impl Roster {
 
     /// Takes the present configurations; returns whether they have changed.
     pub(crate) fn set_members(&mut self, in_force: Members, latest: Members) -> bool {
-        assert!(in_force.is_sound() && latest.is_sound(), "voters and learners are distinct: {latest:?}");
         let has_changed = (&in_force, &latest) != (&self.in_force, &self.latest);
         if has_changed {
+            assert!(in_force.is_sound() && latest.is_sound(), "voters and learners are distinct: {latest:?}");
             self.former.extend(in_force.all());
             (self.in_force, self.latest, self.is_dirty) = (in_force, latest, true);
         }

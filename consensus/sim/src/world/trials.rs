@@ -40,7 +40,10 @@ impl<F: Family, S: Subject> World<F, S> {
             self.catch_up_under_load();
         }
         // The state machine reserves no room for the ballast of a narrow link's snapshots.
-        if self.plan.faults.has(FaultKind::NearlyFull) && !self.plan.faults.has(FaultKind::Bandwidth) {
+        let has_volumes =
+            self.plan.faults.has(FaultKind::NearlyFull) && !self.plan.faults.has(FaultKind::Bandwidth);
+        // They take ten times as long as the rest of a run.
+        if has_volumes && self.rng.chance(0.2) {
             self.run_space_trials();
         }
     }

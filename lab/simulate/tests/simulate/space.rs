@@ -11,7 +11,7 @@ fn nearly_full_volumes_have_a_way_out() {
     let is_drawn =
         |seed: &u64| RAFT.draw(*seed, &options).is_ok_and(|it| it.faults.has(FaultKind::NearlyFull));
     let (faults, mut complete) = (Filter { kinds: vec!["fault".to_owned()], ..Filter::default() }, 0);
-    for seed in (1..).filter(is_drawn).take(20) {
+    for seed in (1..).filter(is_drawn).take(100) {
         let outcome = RAFT.run(seed, &options, Recorder::recording()).expect("it was drawn");
         assert_eq!(outcome.violation, None, "seed {seed}");
         complete +=
