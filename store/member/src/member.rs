@@ -252,6 +252,7 @@ async fn serve<P: Served>(
             _ = stopped.wait_for(|stop| *stop) => return Ok(()),
         },
     };
+    recover::check_forced::<P>(settings, &membership).await?;
     let decoding = Decoding::default();
     let OpenedStorage { membership, directory, files } = open::<P>(settings, membership, &decoding)?;
     let OpenedDirectory { mut log, applied, mut found, run } = directory;
@@ -289,7 +290,7 @@ async fn serve<P: Served>(
     let config = Config { id: membership.member, members: founders, seed: membership.first_number, options };
 
     unreadable.map_or(Ok(()), |halt| distrust_state(&mut found, halt))?;
-    recover::go_on_alone::<P>(settings, &membership, &mut log, &mut found).await?;
+    recover::go_on_alone::<P>(settings, &membership, &mut log, &mut found)?;
     let checked = P::check_found(&config.options, &found.records);
     checked.map_err(|wrong| MemberError::Options(format!("{}: {wrong}", settings.data_dir.display())))?;
     let limits = limits_of(settings, config.members.voters.range(..config.id).count());

@@ -309,31 +309,25 @@ impl<P: Served> StoppedMember<'_, P> {
     }
 }
 
-/// `--force-new-cluster`: the member continues as a cluster of one, with its whole log.
+/// Checks `--force-new-cluster` before the directory is opened, because a forced run erases the evidence of a rollback.
 ///
 /// # Errors
 /// If another member still runs, or the protocol does not support it.
-pub(crate) async fn go_on_alone<P: Served>(
+pub(crate) async fn check_forced<P: Served>(
     settings: &Settings,
     membership: &Membership,
-    log: &mut Log,
-    found: &mut Recovered<P::Record>,
 ) -> Result<(), MemberError> {
-    if !settings.force_new_cluster || found.records.is_empty() {
+    if !settings.force_new_cluster || !membership.was_known {
         return Ok(());
     }
     let refuse = |why: String| Err(MemberError::Founding(format!("--force-new-cluster: {why}")));
-    let Some(more) = P::alone(membership.member, &membership.founding_members(), &found.records) else {
+    if P::alone(membership.member, &membership.founding_members(), &[]).is_none() {
         return refuse(format!(
             "--protocol={} does not let a member continue alone; save its data with `synod recover {} \
              --save FILE`, then create a new cluster with `synod snapshot restore`",
             P::NAME,
             settings.data_dir.display()
         ));
-    };
-    if more.is_empty() {
-        tracing::warn!("--force-new-cluster: this member is already the only one; remove the flag");
-        return Ok(());
     }
     let others = membership.addresses().into_iter().filter(|(id, _)| *id != membership.member);
     let others: Vec<Address> = others.flat_map(|(_, urls)| urls).collect();
@@ -345,6 +339,28 @@ pub(crate) async fn go_on_alone<P: Served>(
             "another member of this cluster is running at {address} and would continue without this one: \
              stop the others permanently first, or start without this flag"
         ));
+    }
+    Ok(())
+}
+
+/// `--force-new-cluster`, after [`check_forced`]: the member continues as a cluster of one, with its whole log.
+///
+/// # Errors
+/// If the log cannot be written.
+pub(crate) fn go_on_alone<P: Served>(
+    settings: &Settings,
+    membership: &Membership,
+    log: &mut Log,
+    found: &mut Recovered<P::Record>,
+) -> Result<(), MemberError> {
+    if !settings.force_new_cluster || !membership.was_known || found.records.is_empty() {
+        return Ok(());
+    }
+    let more = P::alone(membership.member, &membership.founding_members(), &found.records)
+        .expect("the protocol was checked");
+    if more.is_empty() {
+        tracing::warn!("--force-new-cluster: this member is already the only one; remove the flag");
+        return Ok(());
     }
     for record in &more {
         log.append(record)?;
