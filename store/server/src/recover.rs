@@ -107,7 +107,9 @@ fn in_words(options: &Options, found: &Holding) -> String {
         );
         let save = format!("synod recover {directory} --save FILE, then synod snapshot restore FILE ...");
         text += "\nTo continue with this member, once the other members are permanently stopped:\n";
-        if found.protocol == "raft" && found.damage.is_none() {
+        // `serve` would take a `member/` or `member.lost/` directory for an empty data directory.
+        if found.protocol == "raft" && found.damage.is_none() && !options.directory.join("identity").exists()
+        {
             text += &format!("  {force}\n");
         }
         text += &format!("  {save}\n");

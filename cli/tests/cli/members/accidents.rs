@@ -104,6 +104,46 @@ fn a_founder_without_its_volume_is_replaced() {
     assert!(cluster.members[0].data.join("member.lost/identity").exists());
 }
 
+/// A second replacement keeps the files of the first, and `recover` offers only the command that works on them.
+#[test]
+fn replacements_delete_no_files() {
+    let cluster = start(3, &["--auto-replace"]);
+    let (member, older) = (&cluster.members[2], cluster.directory().join("older"));
+    copy(&cluster, 2, &older);
+    member.kill();
+    fs::remove_dir_all(&member.data).expect("removed");
+    member.start();
+    agree(&cluster);
+    member.kill();
+    put_back(member, &older);
+    let lost = member.data.join("member.lost");
+    fs::create_dir(&lost).expect("created");
+    fs::write(lost.join("earlier"), "the last copy").expect("written");
+    member.start();
+    until("its files are set aside", || lost.join("identity").exists());
+    agree(&cluster);
+    assert_eq!(fs::read(member.data.join("member.lost.1/earlier")).expect("kept"), b"the last copy");
+    let (is_done, said) = synod(&["recover", &lost.display().to_string()]);
+    assert!(is_done && said.contains("--save") && !said.contains("--force-new-cluster"), "{said}");
+}
+
+/// A refused --force-new-cluster does not hide a rollback.
+#[test]
+fn a_refused_forced_start_keeps_the_runs() {
+    for_each_protocol(&["raft", "multipaxos"], |protocol| {
+        let cluster = start(3, &[protocol]);
+        let (member, older) = (&cluster.members[1], cluster.directory().join("older"));
+        copy(&cluster, 1, &older);
+        agree(&cluster);
+        member.kill();
+        put_back(member, &older);
+        assert!(!member.run_to_the_end("--force-new-cluster").0.success());
+        member.start();
+        put(&cluster, 1, "again");
+        assert_eq!(member.metric("synod_rollbacks_total"), Some(1));
+    });
+}
+
 /// A rolled-back member is repaired under its ID, and its next writes are applied.
 #[test]
 fn an_older_copy_is_repaired() {

@@ -1,12 +1,12 @@
 //! What is left of a member that can no longer run: whose it is, and setting it aside.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use synod_wal::{Identity, RealDisk, segment};
 
-use super::files::{create_dir, failed, is_same, names, rename};
+use super::files::{create_dir, names, rename};
 use super::paths::{IDENTITY, Paths};
 use super::{LayoutLock, log_move};
 use crate::config::Settings;
@@ -38,28 +38,33 @@ pub(crate) fn owner(settings: &Settings) -> Option<Identity> {
     })
 }
 
-/// Moves the files into `member.lost`, in the data directory and in `--wal-dir`, and deletes what was there.
+/// Moves the files into `member.lost`, in the data directory and in `--wal-dir`. Deletes nothing.
 pub(crate) fn set_aside(settings: &Settings, _: &LayoutLock) -> Result<(), MemberError> {
     let state = Paths::of(&settings.data_dir).state;
     // Another process may run on these files.
     let _locked = RealDisk::open(&state)?;
-    let lost = vacate(&settings.data_dir)?;
-    rename(&state, &lost)?;
     let dir = log_dir(settings);
+    let (lost, lost_log) = (settings.data_dir.join(LOST), dir.join(LOST));
+    keep_earlier([&lost, &lost_log])?;
+    rename(&state, &lost)?;
     let segments = names(&dir, &["log-"])?;
     if !segments.is_empty() {
-        let lost = if is_same(&dir, &settings.data_dir) { lost.clone() } else { vacate(&dir)? };
-        create_dir(&lost)?;
-        segments.iter().try_for_each(|name| rename(&dir.join(name), &lost.join(name)))?;
+        create_dir(&lost_log)?;
+        segments.iter().try_for_each(|name| rename(&dir.join(name), &lost_log.join(name)))?;
     }
-    tracing::warn!(directory = %lost.display(), "set the old member's files aside; they can be deleted");
+    tracing::warn!(
+        directory = %lost.display(),
+        wal_dir = (!segments.is_empty()).then(|| lost_log.display().to_string()),
+        "set the old member's files aside; they may hold writes that the cluster lacks, which `synod recover` saves"
+    );
     Ok(())
 }
 
-fn vacate(parent: &Path) -> Result<PathBuf, DataDirError> {
-    let lost = parent.join(LOST);
-    if lost.exists() {
-        fs::remove_dir_all(&lost).map_err(failed("removing", &lost))?;
-    }
-    Ok(lost)
+/// Appends one free number to those of the directories that exist: they may have the last copy of a write.
+fn keep_earlier(dirs: [&Path; 2]) -> Result<(), DataDirError> {
+    let mut names = (1..u64::MAX).map(|number| format!("{LOST}.{number}"));
+    let name = names
+        .find(|name| dirs.iter().all(|dir| !dir.with_file_name(name).exists()))
+        .expect("a number is free");
+    dirs.iter().filter(|dir| dir.exists()).try_for_each(|dir| rename(dir, &dir.with_file_name(&name)))
 }
