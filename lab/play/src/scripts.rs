@@ -42,7 +42,7 @@ pub(super) const GOLDEN: &[(&str, &str)] = golden! {
         "blocked" "fenced" "first-view" "forward" "grow" "leaves" "outbid" "read" "replace" "restart"
         "snapshot" "takeover" "transfer" "two-copies" "write";
     "primary-backup-async":
-        "fenced" "lost-window" "restart" "served-again" "write";
+        "fenced" "lost-read-index" "lost-window" "restart" "served-again" "write";
     "raft":
         "change-too-early" "check-quorum" "commit-unverified" "crash-restart" "election" "figure-7"
         "figure-8" "figure-8e" "forward" "higher-term" "joint-snapshot" "joint" "leader-removed"
