@@ -74,7 +74,7 @@ pub use checkpoint::{BATCH_BYTES_MAX, RECORD_BYTES_MAX, Superseded};
 pub use disk::{Disk, DiskFile, Entry, EntryKind, Space};
 pub use error::{Damage, LogError, is_full, is_media_error};
 pub use log::{Log, LogOptions, OnDamage, Statistics};
-pub use names::{has_log, log_bytes_on, snapshots_on};
+pub use names::{has_log, log_bytes_on, snapshot_bytes_on, snapshots_on};
 pub use outlined::OutlinedLog;
 pub use raw::RawFile;
 pub use real::RealDisk;

@@ -102,5 +102,17 @@ pub fn snapshots_on(disk: &dyn crate::Disk) -> std::io::Result<Vec<Index>> {
 /// # Errors
 /// If the disk cannot be listed.
 pub fn log_bytes_on(disk: &dyn crate::Disk) -> std::io::Result<u64> {
-    Ok(disk.list()?.iter().filter(|entry| number(&entry.name, "log-").is_some()).map(|it| it.length).sum())
+    bytes_on(disk, "log-")
+}
+
+/// The size of the complete snapshots on a disk.
+///
+/// # Errors
+/// If the disk cannot be listed.
+pub fn snapshot_bytes_on(disk: &dyn crate::Disk) -> std::io::Result<u64> {
+    bytes_on(disk, "snapshot-")
+}
+
+fn bytes_on(disk: &dyn crate::Disk, prefix: &str) -> std::io::Result<u64> {
+    Ok(disk.list()?.iter().filter(|entry| number(&entry.name, prefix).is_some()).map(|it| it.length).sum())
 }

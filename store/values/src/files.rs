@@ -344,9 +344,9 @@ impl Files {
             known.segments.values().filter(|it| is_unused(it)).flatten().map(|it| it.length()).sum()
         };
         let stale: u64 = unused(&self.known.lock());
-        let log_bytes = self.crowding_log_bytes()?;
+        let crowding = self.crowding_bytes()?;
         let mut volume = self.volume.lock();
-        volume.stale_bytes = stale + log_bytes;
+        volume.stale_bytes = stale + crowding;
         volume.borrowed_bytes = volume.borrowed_bytes.min(stale);
         volume.files_deleted += deleted as u64;
         Ok(deleted)

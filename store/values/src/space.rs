@@ -8,6 +8,9 @@ use crate::files::Files;
 use crate::segment;
 use crate::volume::Volume;
 
+/// Less than this is not worth a snapshot.
+const SLACK_BYTES: u64 = 64 << 10;
+
 impl Files {
     /// Measures the free space.
     pub(crate) fn measure(&self) -> Volume {
@@ -18,7 +21,7 @@ impl Files {
         volume.room = match volume.failure {
             Some(_) if unsealed / 2 > self.options.unsealed_bytes_max => Room::Overflowing,
             Some(kind) if synod_wal::is_full(&kind.into()) => Room::Full,
-            _ if free < volume.floor(&self.options) => Room::Full,
+            _ if free < volume.floor(&self.options).max(volume.snapshot_room() / 4 * 3) => Room::Full,
             // The margin keeps a small file from switching writes on and off.
             _ if free.saturating_add(volume.borrowed_bytes) < reserve
                 || volume.room > Room::Ample && free < reserve + reserve / 8 =>
@@ -31,18 +34,24 @@ impl Files {
     }
 
     /// Measures the free space, for [`Files::space`].
-    pub fn refresh_space(&self) {
-        self.measure();
+    /// Returns how many bytes of commands may be applied before the next call.
+    pub fn refresh_space(&self) -> u64 {
+        (self.measure().free() / 32).max(SLACK_BYTES / 4)
     }
 
-    /// The size of the log, if a snapshot should truncate it early to make room.
-    pub(crate) fn crowding_log_bytes(&self) -> io::Result<u64> {
+    /// The size of the log and of the last snapshot, if a new snapshot should replace them early to make room.
+    pub(crate) fn crowding_bytes(&self) -> io::Result<u64> {
         let volume = self.measure();
-        if !self.are_linked() || !volume.space.is_some_and(|it| it.holds_log && it.free < it.total / 2) {
+        let (is_short, free, next) = (volume.room > Room::Ample, volume.free(), volume.snapshot_bytes);
+        let Some(space) = volume.space.filter(|it| self.are_linked() && (is_short || it.free < it.total / 2))
+        else {
             return Ok(0);
-        }
-        let bytes = synod_wal::log_bytes_on(&*self.disk)?;
-        Ok(if bytes > volume.free().max(2 * volume.snapshot_bytes) { bytes } else { 0 })
+        };
+        let log = if space.holds_log { synod_wal::log_bytes_on(&*self.disk)? } else { 0 };
+        let both = log + synod_wal::snapshot_bytes_on(&*self.disk)?;
+        // The next log preallocates a share of the free space.
+        let would_shrink = both > next + next / 8 + free / 4 + SLACK_BYTES;
+        Ok(if log > free.max(2 * next) || is_short && would_shrink { both } else { 0 })
     }
 
     /// Sets about how much a snapshot writes besides sealed values, which the reserve must hold.

@@ -47,6 +47,12 @@ impl Volume {
     pub(crate) fn reserve(&self, options: &Options) -> u64 {
         (self.segment_bytes(options) + 2 * options.run_bytes as u64 + self.snapshot_bytes)
             .min(self.total() / 4)
+            .max(self.snapshot_room() / 8 * 9)
+    }
+
+    /// A state of short values may need half of the volume, for its next snapshot beside the last one.
+    pub(crate) fn snapshot_room(&self) -> u64 {
+        self.snapshot_bytes.min(self.total() / 2)
     }
 
     /// The part of the reserve that new values never take.

@@ -18,6 +18,9 @@ use crate::view::View;
 /// Compactions must have removed this much, and twice what a snapshot writes, before they are a reason for one.
 const STALE_BYTES_MIN: u64 = 32 << 20;
 
+/// Bytes of commands between two measurements of the free disk space.
+const UNMEASURED_BYTES_MAX: u64 = 16 << 20;
+
 /// Checks for work, of which a server makes two a second, between two failed attempts to reclaim space.
 const RECLAIM_PAUSE_MAX: u32 = 64;
 
@@ -27,6 +30,8 @@ pub(super) struct Upkeep {
     pub(super) is_reclaim_due: bool,
     /// The size of the versions that were removed since a snapshot was last asked for.
     pub(super) stale_bytes: u64,
+    /// Bytes of commands until the volume is measured again.
+    pub(super) unmeasured_bytes_left: u64,
     pub(super) wants_snapshot: bool,
     pub(super) rounds: Rounds,
 }
@@ -117,12 +122,29 @@ impl Store {
         self.prefetched.as_ref().and_then(|values| values.get()).unwrap_or(Prefetched::NONE)
     }
 
-    /// The work that a compaction has left, once its versions are out of memory. Call it regularly: the work may take
-    /// several rounds.
-    pub fn take_reclaim(&mut self) -> Option<Reclaim> {
+    /// Counts an applied command, and measures the volume before a burst of them can take its reserve.
+    #[inline]
+    pub(super) fn count_logged(&mut self, bytes: usize) {
+        self.upkeep.unmeasured_bytes_left = self.upkeep.unmeasured_bytes_left.saturating_sub(bytes as u64);
+        if self.upkeep.unmeasured_bytes_left == 0 {
+            self.estimate_snapshot();
+            let allowed = self.files().map_or(u64::MAX, |files| files.refresh_space());
+            self.upkeep.unmeasured_bytes_left = allowed.min(UNMEASURED_BYTES_MAX);
+        }
+    }
+
+    fn estimate_snapshot(&self) {
         let arena = &self.mvcc.view.arena;
         if let Some(files) = arena.values.files() {
             files.expect_snapshots_of((arena.bytes_held() + arena.values.open_bytes()) as u64);
+        }
+    }
+
+    /// The work that a compaction has left, once its versions are out of memory. Call it regularly: the work may take
+    /// several rounds.
+    pub fn take_reclaim(&mut self) -> Option<Reclaim> {
+        self.estimate_snapshot();
+        if let Some(files) = self.mvcc.view.arena.values.files() {
             self.upkeep.is_reclaim_due |= self.upkeep.rounds.is_due(files) && !Mutant::ReclaimsOnce.is_on();
         }
         let is_due = !self.is_scrubbing() && std::mem::take(&mut self.upkeep.is_reclaim_due);

@@ -144,6 +144,7 @@ impl Store {
     pub fn apply_command(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
         assert!(at >= self.applied, "positions ascend: {at:?} after {:?}", self.applied);
         self.applied = at;
+        self.count_logged(command.payload.len());
         if let Some(reply) = self.extend_lineage(at, command) {
             return reply;
         }
