@@ -68,10 +68,32 @@ pub struct Caller {
     pub greeting: Greeting,
 }
 
+/// A process that would create a cluster as its only member.
+#[derive(Clone, Copy, Debug)]
+pub struct LoneFounder {
+    /// Its ID.
+    pub id: NodeId,
+    /// The ID of that cluster.
+    pub cluster: u64,
+    /// See [`Settings::founders_digest`](crate::Settings::founders_digest).
+    pub founders_digest: u64,
+    /// Its [`name_digest`](crate::name_digest).
+    pub name: u64,
+}
+
 impl Caller {
-    /// What the call shows to the process that would create `cluster` as its only member `me`.
+    /// Whether it has met a member with this ID or this name at this address.
+    pub(crate) fn has_known(&self, id: NodeId, name: u64) -> bool {
+        self.greeting.credentials.is_some_and(|theirs| {
+            let has_name = name != 0 && theirs.expected_name == name;
+            has_name && theirs.has_history
+                || (has_name || self.to == id) && theirs.expected_directory.is_some()
+        })
+    }
+
+    /// What the call shows to the only founder.
     #[must_use]
-    pub fn report(&self, me: NodeId, cluster: u64, founders_digest: u64) -> PeerReport {
+    pub fn report(&self, LoneFounder { id, cluster, founders_digest, name }: LoneFounder) -> PeerReport {
         let has_run = match self.greeting.credentials {
             None => self.cluster == cluster,
             Some(theirs) if theirs.founders_digest != founders_digest => false,
@@ -80,7 +102,7 @@ impl Caller {
                 theirs.has_history || theirs.expected_directory.is_some()
             }
             // A restore has changed the cluster's ID.
-            Some(theirs) => self.to == me && theirs.expected_directory.is_some(),
+            Some(_) => self.has_known(id, name),
         };
         if has_run && !Mutant::AsksOnlyFounders.is_on() { PeerReport::HasRun } else { PeerReport::Unknown }
     }

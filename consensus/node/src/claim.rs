@@ -19,6 +19,19 @@ pub struct Credentials {
     pub founders_digest: u64,
     /// The data directory that it remembers the receiver to have.
     pub expected_directory: Option<u64>,
+    /// The [`name_digest`] of the receiver; zero if it knows no name.
+    pub expected_name: u64,
+    /// Whether it is connected to a majority of its voters.
+    pub has_quorum: bool,
+}
+
+/// Identifies a member across restores and replacements, which change its ID. Zero without a name.
+#[must_use]
+pub fn name_digest(token: &str, name: &str) -> u64 {
+    match name {
+        "" => 0,
+        _ => u64::from(crc32c::crc32c(token.as_bytes())) << 32 | u64::from(crc32c::crc32c(name.as_bytes())),
+    }
 }
 
 /// A member's position in its history, and its view of the receiver.
@@ -62,7 +75,9 @@ wire_struct!(Credentials {
     has_history,
     is_restored,
     founders_digest,
-    expected_directory
+    expected_directory,
+    expected_name,
+    has_quorum
 });
 wire_struct!(Claim {
     run,

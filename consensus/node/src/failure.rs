@@ -14,7 +14,7 @@ pub enum Stop {
     /// Its state machine cannot follow the log.
     #[error("{0}")]
     Halted(#[from] Halt),
-    /// Its data directory must not be used again.
+    /// Its data directory must not be used.
     #[error("{0}")]
     Excluded(Exclusion),
     /// This peer is connected to another process of the same member.
@@ -27,7 +27,7 @@ pub enum Stop {
     RepairBlocked(String),
 }
 
-/// Why a data directory must not be used again, with the peer that has shown it.
+/// Why a data directory must not be used, with the peer that has shown it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Exclusion {
     /// It has commands that the cluster has not.
@@ -45,9 +45,47 @@ pub enum Exclusion {
         "this member's data directory is older than what it has promised to member {0}, so it must not vote"
     )]
     RolledBack(NodeId),
+    /// It was removed, or another member was forced to continue alone.
+    #[error("member {0} knows that this member was removed from the cluster")]
+    Removed(NodeId),
+    /// A restored cluster serves at a peer's address.
+    #[error(
+        "this member is on another history than member {0}, which was restored from a backup and serves without it"
+    )]
+    Superseded(NodeId),
+    /// It was restored as a cluster of one, in the place of a member of a cluster that serves.
+    #[error(
+        "this member was restored as a cluster of one, but member {0} and a quorum of the old cluster still serve"
+    )]
+    OldClusterServes(NodeId),
 }
 
-wire_enum!(Exclusion { 0 OtherHistory(peer), 1 LostData(peer), 2 RolledBack(peer) });
+wire_enum!(Exclusion {
+    0 OtherHistory(peer), 1 LostData(peer), 2 RolledBack(peer), 3 Removed(peer), 4 Superseded(peer), 5 OldClusterServes(peer)
+});
+
+impl Exclusion {
+    pub(crate) fn peer(self) -> NodeId {
+        let (Self::OtherHistory(peer)
+        | Self::LostData(peer)
+        | Self::RolledBack(peer)
+        | Self::Removed(peer)
+        | Self::Superseded(peer)
+        | Self::OldClusterServes(peer)) = self;
+        peer
+    }
+
+    /// Whether the fault may have been the peer's.
+    pub(crate) fn may_be_lifted(self) -> bool {
+        matches!(self, Self::OtherHistory(_) | Self::Removed(_) | Self::Superseded(_))
+    }
+}
+
+impl From<Exclusion> for Stop {
+    fn from(why: Exclusion) -> Stop {
+        if let Exclusion::Removed(_) = why { Stop::Removed } else { Stop::Excluded(why) }
+    }
+}
 
 /// Why the node could not carry out a request.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -64,10 +64,10 @@ mod vacancy;
 mod waiters;
 pub mod workers;
 
-pub use arrival::{Arrival, Caller, Listing, Past, PeerReport};
+pub use arrival::{Arrival, Caller, Listing, LoneFounder, Past, PeerReport};
 pub use beat::Beat;
 pub use checks::MEMBERS_MAX;
-pub use claim::{Claim, Credentials};
+pub use claim::{Claim, Credentials, name_digest};
 pub use failure::{Cause, Exclusion, Failure, Stop};
 pub use host::{Application, Callers, DiskEvent, Host, Report};
 pub use message::{Applicant, Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest};

@@ -27,4 +27,10 @@ synod_core::thread_mutants! {
     AsksOnlyFounders,
     /// A repair waits for a dead peer for ever, although the member could be replaced.
     RepairWaitsForEver,
+    /// A member that was restored as a cluster of one serves beside the old members.
+    RestoreIgnoresOldMembers,
+    /// A member forgets that a peer has stopped it, and continues its history when that peer is down.
+    ForgetsExclusion,
+    /// A member that a peer on a wrong volume has stopped never starts again.
+    ExcludesForEver,
 }

@@ -15,6 +15,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// The reason, for the peer.
     pub fn admit(&mut self, now: Time, greeting: Greeting) -> Result<(), Rejection> {
         self.check_credentials(now, &greeting)?;
+        self.check_rival(now, &greeting)?;
         let Greeting { from, credentials, .. } = greeting;
         let admitted = self.roster.admit(now, greeting, self.context());
         self.update_peers(now);
@@ -99,6 +100,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if self.leave_at.is_none() {
             tracing::warn!(%told_by, "this member was removed from the cluster");
             self.leave_at = Some(now + self.settings.heartbeat * 2);
+            if told_by != self.id() {
+                self.store_removal(told_by);
+            }
         }
     }
 }

@@ -64,6 +64,9 @@ pub enum Rejection {
     /// Its cluster has the same name and the same IDs, at other addresses.
     #[error("member {0} belongs to a cluster that was founded at other addresses")]
     OtherFounders(NodeId),
+    /// Members recognize this sentence, and stop.
+    #[error("member {0} belongs to a cluster that a restore has superseded")]
+    Superseded(NodeId),
 }
 
 /// A change of the connection that this member has opened to a peer.
@@ -79,6 +82,21 @@ pub enum LinkEvent {
     Removed,
     /// The peer refused it, because another process is connected as this member.
     Duplicate,
+    /// A restored cluster serves at the peer's address.
+    Superseded,
+}
+
+impl LinkEvent {
+    /// What it means to the member `me` that a peer refuses it with this sentence.
+    #[must_use]
+    pub fn of_refusal(me: NodeId, sentence: &[u8]) -> Option<LinkEvent> {
+        let known = [
+            (Rejection::Removed(me), Self::Removed),
+            (Rejection::Duplicate(me), Self::Duplicate),
+            (Rejection::Superseded(me), Self::Superseded),
+        ];
+        known.into_iter().find(|(it, _)| it.to_string().as_bytes() == sentence).map(|(_, event)| event)
+    }
 }
 
 /// An open connection.
@@ -165,6 +183,10 @@ impl Roster {
     /// Whether a change of the configuration is in progress.
     pub(crate) fn is_changing(&self) -> bool {
         self.latest.is_joint() || self.latest != self.in_force
+    }
+
+    pub(crate) fn is_only_founder(&self) -> bool {
+        self.founders.is_only_voter(self.me)
     }
 
     pub(crate) fn is_member(&self, id: NodeId) -> bool {
@@ -303,7 +325,9 @@ impl Roster {
                 let since = steady.map_or(now, |link| link.since);
                 self.links.insert(peer, Link { since, heard: now });
             }
-            LinkEvent::Down | LinkEvent::Removed | LinkEvent::Duplicate => drop(self.links.remove(&peer)),
+            LinkEvent::Down | LinkEvent::Removed | LinkEvent::Duplicate | LinkEvent::Superseded => {
+                self.links.remove(&peer);
+            }
         }
     }
 

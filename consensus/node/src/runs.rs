@@ -52,6 +52,8 @@ pub(crate) enum Usability {
     RolledBack,
     /// Never again.
     Excluded(Exclusion),
+    /// Not until its peers take it back.
+    Suspended(Exclusion),
 }
 
 /// The content of the file `runs`.
@@ -71,7 +73,7 @@ pub(crate) struct Runs {
 wire_struct!(Promise { term, index });
 wire_struct!(RunId { number in bounded, process });
 wire_struct!(Witnessed { directory, run, promise });
-wire_enum!(Usability { 0 Usable, 1 RolledBack, 2 Excluded(why) });
+wire_enum!(Usability { 0 Usable, 1 RolledBack, 2 Excluded(why), 3 Suspended(why) });
 wire_struct!(Runs { directory, is_restored, usability, runs });
 
 impl Runs {

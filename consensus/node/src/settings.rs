@@ -29,6 +29,8 @@ pub struct Settings {
     pub run: Option<Run>,
     /// A digest of the founders' addresses, unless the cluster ID depends on them.
     pub founders_digest: u64,
+    /// The operator's name for the cluster: a member of another cluster with the same token may be its rival.
+    pub token: String,
     /// How long a starting member waits for peers that have not connected.
     pub listen_at_start: Duration,
     /// How often a member that applies commands compares its history with its peers'.
@@ -78,6 +80,7 @@ impl Settings {
             replaces_itself: false,
             run: None,
             founders_digest: 0,
+            token: String::new(),
             listen_at_start: Duration::from_millis(150),
             compare_interval: heartbeat,
             request_timeout: Duration::from_secs(5) + election_timeout * 2,

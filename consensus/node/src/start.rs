@@ -81,7 +81,9 @@ impl Run {
         let has_lost_its_end = matches!(log, Condition::Damaged(salvage) if !salvage.is_complete);
         if has_lost_its_end || state == DirectoryState::Forced {
             runs.forget_earlier(0);
-            runs.usability = Usability::Usable;
+            if runs.usability == Usability::RolledBack {
+                runs.usability = Usability::Usable;
+            }
         }
         let written = RunWrite::of_runs(&runs).apply(disk);
         written.map_err(|source| RunError::Io { path: disk.path("runs"), source })?;

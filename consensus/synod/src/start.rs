@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use synod_core::{Described, MemberAttributes, Members, NodeId, Order};
 use synod_net::{Address, Listener, PeerListener, PeerSecurity};
-use synod_node::{Arrival, Past, PeerReport, RunError};
+use synod_node::{Arrival, LoneFounder, Past, PeerReport, RunError};
 use synod_wal::RealDisk;
 use tokio::sync::oneshot;
 
@@ -104,7 +104,8 @@ pub(crate) async fn open<P: Described + Send + 'static, S: StateMachine>(
         Some(_) if !has_log => return Err(lost()),
         Some(_) => Vec::new(),
         None if founders.keys().eq([&id.0]) => {
-            ArrivalPort::listen(identity.clone(), vec![listen(config, &own)?], settings.founders_digest).await
+            let founder = LoneFounder { id, cluster, founders_digest: settings.founders_digest, name: 0 };
+            ArrivalPort::listen(identity.clone(), vec![listen(config, &own)?], founder).await
         }
         None => ask_founders(&identity, &founders).await,
     };

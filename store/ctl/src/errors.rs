@@ -50,7 +50,7 @@ pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
                 }
                 () if words.contains("request timed out") => undecided,
                 () if words.contains("database space exceeded") => {
-                    " (delete unneeded keys, compact, then `synod alarm disarm`; or start the members with a larger --quota-backend-bytes)"
+                    " (delete unneeded keys, compact, then `synod alarm disarm`; or start the members with a larger --quota-backend-bytes, unless their log says that the disk is full)"
                 }
                 () => "",
             };
@@ -65,6 +65,9 @@ pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
                 ]
                 .iter()
                 .any(|reason| message.contains(reason));
+            // The command prints its own name first.
+            let message =
+                message.strip_prefix("synod: ").filter(|_| !Style::get().is_etcdctl).unwrap_or(message);
             Refusal { message: message.to_owned(), advice: next.to_owned(), is_transient, is_of_login: false }
                 .into()
         }

@@ -76,10 +76,8 @@ pub enum MemberError {
         "this member was removed from the cluster: its data can no longer be used; to rejoin, add it again with an empty data directory. If another member was started with --force-new-cluster, first save this one's writes with `synod recover`"
     )]
     Removed,
-    /// The data directory must not be used again.
-    #[error(
-        "{0}. Its files are kept; `synod recover` reads them. If its volume is not mounted, mount it. Otherwise replace the member, if its protocol supports that: start it with --auto-replace, or remove it and add it again with an empty data directory"
-    )]
+    /// The data directory must not be used.
+    #[error("{0}. Its files are kept; `synod recover` reads them")]
     Excluded(Exclusion),
     /// The node has stopped, and the data directory is as usable as before.
     #[error("{0}")]

@@ -35,6 +35,7 @@ mod open;
 mod pacing;
 pub mod protocol;
 pub mod recover;
+mod remedy;
 mod replace;
 pub mod restore;
 mod salvage;

@@ -43,7 +43,7 @@ use crate::open::{OpenedStorage, distrust_state, open, options_of};
 use crate::protocol::{self, Job, Served};
 use crate::replace::{self, join_handler::JoinHandler};
 
-use crate::{recover, take_over};
+use crate::{recover, remedy, take_over};
 
 /// How long requests in flight may take after the member was asked to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
@@ -85,7 +85,7 @@ impl Member {
                 Err(MemberError::Panicked("this is a bug; please report it with the log".to_owned()))
             });
             // The receiver may be gone.
-            let _ = ended_sender.send(outcome.map_err(|error| recover::with_advice(&settings, error)));
+            let _ = ended_sender.send(outcome.map_err(|error| remedy::with_advice(&settings, error)));
         };
         if let Err(error) = std::thread::Builder::new().name(name).spawn(work) {
             tracing::error!(%error, "cannot start the member's thread");
@@ -303,6 +303,7 @@ async fn serve<P: Served>(
         scales: settings.auto_scale,
         replaces_itself: settings.auto_replace,
         run: Some(run),
+        token: settings.founding.cluster.token.clone(),
         request_timeout: P::patience(&settings.protocol_flags) + timing.election_timeout * 2,
         attributes: Some(attributes(settings, &membership, port)),
         first_number: membership.first_number,

@@ -7,7 +7,7 @@ use synod_core::repair::{Condition, Salvage};
 use synod_core::{Members, Recovered, Time};
 use synod_kv::linked;
 use synod_kv::values::{Files, Options};
-use synod_node::RunError;
+use synod_node::{Exclusion, RunError};
 use synod_replica::Halt;
 use synod_wal::{Identity, RealDisk, SnapshotFile};
 
@@ -37,6 +37,16 @@ pub(crate) fn open<P: Served>(
     decoding: &Decoding,
 ) -> Result<OpenedStorage<P>, MemberError> {
     let paths = &membership.paths;
+    if let Some(wal_dir) = &settings.wal_dir
+        && !paths.state.is_dir()
+        && !log_move::segments(wal_dir)?.is_empty()
+    {
+        // Snapshots would go below the mount point, and the log would be truncated behind them.
+        return Err(DataDirError::Mismatch(format!(
+"{} has a member's log, but {} has no member. If the data volume is not mounted, mount it. If it is lost, create the \
+             directory {} to continue from the log alone, or move the log away to start empty",
+wal_dir.display(), settings.data_dir.display(), paths.state.display())).into());
+    }
     paths.create()?;
     let locked = RealDisk::open(&paths.state)?;
     let log_dir = settings.wal_dir.as_ref().unwrap_or(&paths.log);
@@ -91,6 +101,7 @@ fn explain(settings: &Settings, error: DirectoryError) -> MemberError {
         DirectoryError::LostLog => MemberError::LostLog(settings.data_dir.display().to_string()),
         DirectoryError::Log(error) => error.into(),
         DirectoryError::Record(error) => error.into(),
+        DirectoryError::Run(RunError::Excluded(Exclusion::Removed(_))) => MemberError::Removed,
         DirectoryError::Run(RunError::Excluded(why)) => MemberError::Excluded(why),
         DirectoryError::Run(RunError::Io { path, source }) => {
             DataDirError::Io { path: path.into(), action: "writing", source }.into()

@@ -127,33 +127,6 @@ fn read(data_dir: &Path, wal_dir: Option<&Path>, on_damage: OnDamage) -> Result<
     settings.protocol.run(ExamineJob { settings: &settings, membership, wal_dir, on_damage })
 }
 
-/// Adds the command line of a salvage to the error that has ended a member, if it would help.
-pub(crate) fn with_advice(settings: &Settings, cause: MemberError) -> MemberError {
-    let mut wal_dir = settings.wal_dir.clone();
-    if let MemberError::LostLog(_) = cause {
-        // Any directory without a log will do, and the log's own may be gone.
-        wal_dir = Some(Paths::of(&settings.data_dir).state);
-    } else if cause.damage().is_none() {
-        return cause;
-    }
-    if settings.protocol.run(OrderOf) != Order::Total {
-        return cause;
-    }
-    let flag = wal_dir.map(|dir| format!(" --wal-dir {}", dir.display())).unwrap_or_default();
-    let command = format!("synod recover {}{flag} --save FILE", settings.data_dir.display());
-    MemberError::Unrepaired { cause: Box::new(cause), command }
-}
-
-struct OrderOf;
-
-impl Job for OrderOf {
-    type Output = Order;
-
-    fn run<P: Served>(self) -> Order {
-        P::ORDER
-    }
-}
-
 /// Reads the files of this member.
 struct ExamineJob<'a> {
     settings: &'a Settings,

@@ -56,6 +56,30 @@ fn put_back(member: &Member, copy: &Path) {
     fs::rename(copy, &member.data).expect("moved");
 }
 
+fn save(cluster: &Cluster) -> String {
+    let backup = cluster.directory().join("backup.db").display().to_string();
+    assert!(synod(&["--endpoints", &cluster.members[0].endpoint(), "snapshot", "save", &backup]).0);
+    backup
+}
+
+/// Restores a stopped member as one of `founders`, and starts it.
+fn restore(member: &Member, backup: &str, founders: &[Member]) {
+    _ = fs::remove_dir_all(&member.data);
+    let flag = |member: &Member, name: &str| {
+        member.flags().iter().rev().find_map(|it| Some(it.strip_prefix(name)?.to_owned()))
+    };
+    let entry =
+        |it| ["--name=", "--initial-advertise-peer-urls="].map(|name| flag(it, name).expect("set")).join("=");
+    let list = format!("--initial-cluster={}", founders.iter().map(entry).collect::<Vec<_>>().join(","));
+    let kept = ["--name", "--data-dir", "--initial-cluster-token", "--initial-advertise"];
+    let flags = member.flags();
+    let flags = flags.iter().map(String::as_str).filter(|flag| kept.iter().any(|it| flag.starts_with(it)));
+    let (is_done, said) =
+        synod(&["snapshot", "restore", &list, backup].into_iter().chain(flags).collect::<Vec<_>>());
+    assert!(is_done, "{said}");
+    member.start();
+}
+
 fn stops(member: &Member, reason: &str) {
     assert!(!member.await_exit().success());
     member.await_log(reason);
@@ -226,24 +250,8 @@ fn a_clone_stops() {
 fn a_member_that_a_restore_has_missed_stops() {
     // The members that joined later get other IDs in a restore.
     let cluster = grown(&[]);
-    let list = cluster.members[2]
-        .flags()
-        .into_iter()
-        .rfind(|flag| flag.starts_with("--initial-cluster="))
-        .expect("a list");
-    let backup = cluster.directory().join("backup.db").display().to_string();
-    assert!(synod(&["--endpoints", &cluster.members[0].endpoint(), "snapshot", "save", &backup]).0);
-    let restore = |member: &Member| {
-        fs::remove_dir_all(&member.data).expect("removed");
-        let kept = ["--name", "--data-dir", "--initial-cluster-token", "--initial-advertise"];
-        let flags = member.flags();
-        let flags =
-            flags.iter().map(String::as_str).filter(|flag| kept.iter().any(|it| flag.starts_with(it)));
-        let (is_done, said) =
-            synod(&["snapshot", "restore", &list, &backup].into_iter().chain(flags).collect::<Vec<_>>());
-        assert!(is_done, "{said}");
-        member.start();
-    };
+    let backup = save(&cluster);
+    let restore = |member: &Member| restore(member, &backup, &cluster.members);
     for _ in 0..2 {
         let before = identity(&cluster.members[2]);
         cluster.members[..2].iter().for_each(Member::kill);
@@ -268,4 +276,96 @@ fn a_blocked_repair_becomes_a_replacement() {
     until("its files are set aside", || member.data.join("member.lost").exists());
     put(&cluster, 3, "again");
     assert_ne!(id_of(&cluster, 0, 3), id);
+}
+
+/// The old majority stops when it meets a member that was restored or forced to continue alone. It stays stopped while that
+/// member is down, and continues when that member has its old directory back.
+#[test]
+fn a_superseded_majority_stays_stopped() {
+    for reason in ["was restored from a backup", "was removed from the cluster"] {
+        let cluster = start(3, &[]);
+        let ((first, old), backup) = (cluster.members.split_at(1), save(&cluster));
+        let own = cluster.directory().join("own");
+        cluster.kill_all();
+        assert!(Command::new("cp").arg("-a").args([&first[0].data, &own]).status().expect("cp").success());
+        if reason.contains("restored") {
+            restore(&first[0], &backup, first)
+        } else {
+            first[0].start_with("--force-new-cluster")
+        }
+        put(&cluster, 0, "alone");
+        identity(&first[0]);
+        for member in old {
+            member.start();
+            stops(member, reason);
+        }
+        first[0].kill();
+        old.iter().for_each(Member::start);
+        old.iter().for_each(|member| stops(member, reason));
+        put_back(&first[0], &own);
+        cluster.members.iter().for_each(Member::start);
+        agree(&cluster);
+    }
+}
+
+/// A member that is restored by mistake does not stop the cluster that serves.
+#[test]
+fn a_restore_beside_a_quorum_stops() {
+    let cluster = start(3, &["--auto-replace"]);
+    let (first, backup) = (&cluster.members[0], save(&cluster));
+    first.kill();
+    restore(first, &backup, &cluster.members[..1]);
+    stops(first, "a quorum of the old cluster still serve");
+    put(&cluster, 1, "after");
+    cluster.kill_all();
+    first.start_with("--force-new-cluster");
+    put(&cluster, 0, "alone");
+}
+
+/// A restore and a replacement change both IDs of the founder. Its name still exposes it.
+#[test]
+fn a_founder_is_known_by_its_name() {
+    let cluster = grown(&["--auto-replace"]);
+    let backup = save(&cluster);
+    cluster.members[1..].iter().for_each(Member::kill);
+    cluster.members[1..].iter().for_each(|member| restore(member, &backup, &cluster.members));
+    agree(&cluster);
+    boot_without_volume(&cluster, &cluster.directory().join("volume"));
+    holds(&cluster, 0, "before");
+    agree(&cluster);
+}
+
+/// A member that two peers without their volumes have stopped continues when those are mounted.
+#[test]
+fn an_empty_majority_stops_nobody_permanently() {
+    let cluster = start(3, &[]);
+    let (empty, intact) = (&cluster.members[..2], &cluster.members[2]);
+    let (history, volume) = (identity(intact), |member: &Member| member.data.with_extension("volume"));
+    cluster.kill_all();
+    empty.iter().for_each(|member| fs::rename(&member.data, volume(member)).expect("moved"));
+    empty.iter().for_each(Member::start);
+    empty.iter().for_each(|member| assert_ne!(identity(member), history));
+    intact.start();
+    stops(intact, OTHER_HISTORY);
+    cluster.kill_all();
+    empty.iter().for_each(|member| put_back(member, &volume(member)));
+    cluster.members.iter().for_each(Member::start);
+    agree(&cluster);
+}
+
+/// A log on its own volume shows that the data volume is missing.
+#[test]
+fn a_log_without_its_data_volume_is_refused() {
+    let log = tempfile::tempdir().expect("a directory");
+    let cluster = start(1, &[&format!("--wal-dir={}", log.path().display())]);
+    let member = &cluster.members[0];
+    member.kill();
+    fs::remove_dir_all(&member.data).expect("removed");
+    for _ in 0..2 {
+        member.start();
+        stops(member, "has a member's log");
+    }
+    fs::create_dir_all(member.data.join("member")).expect("created");
+    member.start();
+    holds(&cluster, 0, "before");
 }

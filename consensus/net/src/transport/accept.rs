@@ -106,7 +106,11 @@ async fn serve(
         let Ok(admitted) = admitted.await else { return Ok(()) };
         objection = admitted.err().map(|rejection| rejection.to_string()).or(objection);
     } else if caller.cluster != identity.cluster {
-        shared.inbound.other_cluster(caller);
+        let (answer, judged) = oneshot::channel();
+        shared.inbound.other_cluster(caller, answer);
+        if let Ok(Err(rejection)) = judged.await {
+            objection = Some(rejection.to_string());
+        }
     }
     if let Some(why) = objection {
         let addresses = hello.greeting().addresses;

@@ -128,9 +128,9 @@ impl Hello {
         Greeting {
             from: self.from.member,
             credentials: self.addresses.iter().find_map(|text| {
-                let encoded = text.slice_ref(text.strip_prefix(CREDENTIALS_PREFIX)?);
-                // A later release may append fields.
-                Credentials::decode(&mut Reader::new(encoded)).ok()
+                // Earlier releases send fewer fields, which read as zero; a later one may append more.
+                let encoded = [text.strip_prefix(CREDENTIALS_PREFIX)?, &[0; 16]].concat();
+                Credentials::decode(&mut Reader::new(encoded.into())).ok()
             }),
             addresses: addresses.map(|address| address.to_string()).collect(),
             level: texts().map(|text| announced(text.as_bytes())).max().unwrap_or_default(),

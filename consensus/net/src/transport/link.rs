@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use parking_lot::Mutex;
 use synod_core::Level;
 use synod_core::{NodeId, Rng, Wire};
-use synod_node::{LinkEvent, Rejection};
+use synod_node::LinkEvent;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
@@ -338,11 +338,10 @@ async fn dial(
         match frame::decode(&mut answer, HELLO_BYTES_MAX).map_err(io::Error::other)? {
             Some((Kind::Welcome, text)) => return Ok((stream, hello::announced(&text))),
             Some((Kind::Refused, why)) => {
-                // Older releases send the same sentence, so it must not change.
-                if why == Rejection::Removed(identity.me).to_string() {
-                    inbound.link(link.to, LinkEvent::Removed);
-                } else if why == Rejection::Duplicate(identity.me).to_string() {
-                    link.report(inbound, LinkEvent::Duplicate);
+                match LinkEvent::of_refusal(identity.me, &why) {
+                    Some(LinkEvent::Removed) => inbound.link(link.to, LinkEvent::Removed),
+                    Some(event) => link.report(inbound, event),
+                    None => {}
                 }
                 return Err(io::Error::other(format!("the peer refused: {}", String::from_utf8_lossy(&why))));
             }

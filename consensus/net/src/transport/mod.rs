@@ -92,8 +92,8 @@ pub trait Inbound: Send + Sync + 'static {
         false
     }
 
-    /// A process of another cluster has dialled this member; it is refused.
-    fn other_cluster(&self, _caller: Caller) {}
+    /// A process of another cluster has dialled this member; it is refused, with the answer if that is an error.
+    fn other_cluster(&self, _caller: Caller, _answer: oneshot::Sender<Result<(), Rejection>>) {}
 
     /// Gives the credentials for a connection to this peer.
     fn credentials(&self, _to: NodeId, answer: oneshot::Sender<Option<Credentials>>) {

@@ -1,13 +1,13 @@
-//! What the handshake shows: a second process of one member, or a member of another cluster.
+//! What the handshake shows: a second process of one member.
 
 use synod_core::{Described, NodeId, Time};
 
 use super::{Contact, IDLE_HEARTBEATS};
-use crate::claim::{Credentials, Verdict};
+use crate::claim::{Credentials, Verdict, name_digest};
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;
 use crate::vacancy::overlap;
-use crate::{Application, Caller, Greeting, Host, LinkEvent, Node, Rejection, Stop};
+use crate::{Application, Greeting, Host, LinkEvent, Node, Rejection, Stop};
 
 /// A process is alive until it has missed this many of its claims.
 const CLAIMS_MISSED: u32 = 3;
@@ -18,7 +18,7 @@ const REFUSED_ELECTIONS: u32 = 4;
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// What this member says when it connects to a peer.
-    pub fn credentials(&mut self, to: NodeId) -> Option<Credentials> {
+    pub fn credentials(&mut self, now: Time, to: NodeId) -> Option<Credentials> {
         let has_history = self.head().is_some();
         self.history.as_ref().map(|guard| Credentials {
             process: guard.runs.current().process,
@@ -27,6 +27,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             is_restored: guard.runs.is_restored,
             founders_digest: self.settings.founders_digest,
             expected_directory: guard.witnessed.get(&to).map(|known| known.directory),
+            expected_name: self
+                .roster
+                .attributes(to)
+                .map_or(0, |it| name_digest(&self.settings.token, &it.name)),
+            has_quorum: self.has_quorum(guard, now),
         })
     }
 
@@ -79,26 +84,6 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         });
     }
 
-    /// Processes the call of a process with another cluster ID. A restore changes that ID, and keeps the addresses.
-    pub fn greeted_by_other_cluster(&mut self, now: Time, caller: &Caller) {
-        let greeting = &caller.greeting;
-        let is_related = |it: &Credentials| it.founders_digest == self.settings.founders_digest;
-        let Some(theirs) = greeting.credentials.filter(is_related) else { return };
-        self.with_guard(|node, guard| {
-            let expected = theirs.expected_directory.filter(|_| caller.to == node.id());
-            if expected.is_some_and(|expected| node.is_stray_founder(guard, expected)) {
-                node.exclude(guard, Exclusion::OtherHistory(greeting.from));
-            }
-            let Some(peer) = node.roster.member_at(&greeting.addresses) else { return };
-            if theirs.has_history {
-                node.report_conflict(guard, peer, theirs.process, "it has another cluster ID");
-            }
-            if theirs.is_restored {
-                guard.restored_elsewhere.insert(peer, now);
-            }
-        });
-    }
-
     pub(crate) fn on_history_link(&mut self, now: Time, peer: NodeId, event: LinkEvent) {
         self.with_guard(|node, guard| match event {
             LinkEvent::Up(_) | LinkEvent::Down => {
@@ -117,7 +102,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                     guard.stop = Some(Stop::Duplicate(peer));
                 }
             }
-            LinkEvent::Answered | LinkEvent::Removed => {}
+            // Where peers may lie, one of them must not stop a member.
+            LinkEvent::Superseded if P::PEERS_ARE_HONEST && !node.has_quorum(guard, now) => {
+                node.exclude(guard, Exclusion::Superseded(peer));
+            }
+            LinkEvent::Answered | LinkEvent::Removed | LinkEvent::Superseded => {}
         });
         // The peer may come back with less.
         if event == LinkEvent::Down {

@@ -7,12 +7,16 @@
 //! | module | what |
 //! |---|---|
 //! | this one | the state, the wait at the start, sending claims |
-//! | `admission` | a second process of one member; members of other clusters |
+//! | `admission` | a second process of one member |
+//! | `rivals` | members of other clusters |
+//! | `exclusion` | stopping, and the next start |
 //! | `verdict` | judging a claim: who stops, and who is repaired |
 //! | `marks` | the commands that [identify a history](synod_core::Lineage) |
 
 mod admission;
+mod exclusion;
 mod marks;
+mod rivals;
 mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,6 +62,8 @@ impl Contact {
 enum Phase {
     /// It applies its own log, and cannot say yet where it is.
     Replaying,
+    /// An earlier run was stopped; it waits for peers that take it back.
+    Probation,
     /// It waits for its peers' claims.
     Listening,
     /// Its repair begins once it has applied what was delivered.
@@ -242,21 +248,23 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     fn advance_phase(&mut self, guard: &mut HistoryGuard, now: Time) {
         let is_repairing = self.replica.repair_status().is_some();
-        let next = match guard.phase {
+        let phase = guard.phase;
+        let next = match phase {
             Phase::Replaying if self.replica.has_applied_all() => {
                 // Its peers could not get an answer so far.
                 if !guard.contacts.is_empty() || !self.roster.latest().is_only_voter(self.id()) {
                     guard.listen_until = now + self.settings.listen_at_start;
                 }
-                if guard.runs.usability == Usability::RolledBack {
-                    Phase::RolledBack
-                } else {
-                    Phase::Listening
+                match guard.runs.usability {
+                    Usability::Usable => Phase::Listening,
+                    Usability::RolledBack => Phase::RolledBack,
+                    Usability::Suspended(_) | Usability::Excluded(_) => Phase::Probation,
                 }
             }
+            Phase::Probation if self.passes_probation(guard, now) => Phase::Listening,
             Phase::Listening if is_repairing || self.has_listened(guard, now) => Phase::Running,
             Phase::RolledBack if self.replica.begin_repair(now, verdict::ROLLED_BACK) => Phase::Repairing,
-            Phase::Repairing if !is_repairing => {
+            Phase::Repairing if !is_repairing && guard.runs.usability == Usability::RolledBack => {
                 guard.runs.usability = Usability::Usable;
                 self.outside.host.record(RunWrite::of_runs(&guard.runs));
                 Phase::Running
@@ -284,7 +292,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let members = self.roster.latest();
         let has_heard_all = match members.is_only_voter(self.id()) {
             // The cluster may have grown since this directory was copied. A new one has listened before its creation.
-            true => guard.runs.is_first(),
+            true => guard.runs.is_first() && !guard.runs.is_restored,
             false => {
                 members.voters.iter().chain(&members.outgoing).all(|id| *id == self.id() || is_heard(*id))
             }
@@ -299,7 +307,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             return;
         }
         guard.contacts.retain(|id, _| self.roster.is_known(*id));
-        guard.reported.retain(|id, _| self.roster.is_known(*id));
+
         guard.witnessed.retain(|id, _| !self.roster.is_removed(*id));
         self.update_promise(guard);
         let news = (self.head(), guard.promise);
@@ -356,7 +364,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             sequence: guard.sequence,
             head: self.head(),
             is_final: !self.replica.protocol().may_lose_decisions(),
-            has_quorum: self.is_majority(|id| id == self.id() || guard.verdict(id) >= Verdict::SameHistory),
+            has_quorum: guard.phase != Phase::Probation
+                && self.is_majority(|id| id == self.id() || guard.verdict(id) >= Verdict::SameHistory),
             promise: guard.promise,
             receiver: contact.credentials.process,
             verdict: contact.own,

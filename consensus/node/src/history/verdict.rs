@@ -17,7 +17,7 @@ use crate::failure::Exclusion;
 use crate::mutants::Mutant;
 use crate::run_files::RunWrite;
 use crate::runs::{Usability, Witnessed};
-use crate::{Application, Host, Node, Report, Stop};
+use crate::{Application, Host, MEMBERS_MAX, Node, Report};
 
 pub(super) const ROLLED_BACK: &str =
     "this member's data directory is older than what it has promised to its peers";
@@ -74,7 +74,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if !Mutant::MergesHistories.is_on() && self.is_conflict(guard, from, claim) {
             return Verdict::Conflict;
         }
-        if !guard.has_closed_runs || guard.runs.usability != Usability::Usable {
+        if !guard.has_closed_runs || !matches!(guard.phase, Phase::Listening | Phase::Running) {
             return Verdict::SameHistory;
         }
         let lacking =
@@ -100,7 +100,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if is_replacement && !has_same_identity {
             if identity.is_none() && !guard.runs.is_restored && self.is_accused(guard, from) {
                 self.exclude(guard, Exclusion::LostData(from));
-            } else if claim.witnessed.is_some_and(|seen| self.is_stray_founder(guard, seen.directory)) {
+            } else if claim.witnessed.is_some() && self.is_lone(guard) {
                 self.exclude(guard, Exclusion::OtherHistory(from));
             }
             return true;
@@ -111,7 +111,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let differs = self
             .with_state(|state| state.lineage().zip(theirs).is_some_and(|(own, it)| own.contradicts(&it)));
         // The cluster has grown since this directory was founded or copied.
-        let is_outsider = claim.has_started && claim.has_quorum && !self.roster.is_member(from);
+        let is_outsider = claim.has_started && !self.roster.is_member(from);
         if (differs || claim.verdict == Verdict::Conflict)
             && is_outsider
             && !self.roster.has_left(from)
@@ -126,14 +126,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     /// Whether this member is a cluster of one, and no operator has made it so.
-    fn is_lone(&self, guard: &HistoryGuard) -> bool {
-        let knows_members = guard.phase != Phase::Replaying && self.replica.repair_status().is_none();
-        knows_members && !guard.runs.is_restored && self.roster.latest().is_only_voter(self.id())
+    pub(super) fn is_lone(&self, guard: &HistoryGuard) -> bool {
+        self.knows_members(guard) && !guard.runs.is_restored && self.roster.latest().is_only_voter(self.id())
     }
 
-    /// Whether this member has founded a cluster of one, where a peer expects another directory.
-    pub(super) fn is_stray_founder(&self, guard: &HistoryGuard, expected: u64) -> bool {
-        guard.runs.replaces(expected) && self.is_lone(guard)
+    pub(super) fn knows_members(&self, guard: &HistoryGuard) -> bool {
+        guard.phase != Phase::Replaying && self.replica.repair_status().is_none()
     }
 
     pub(super) fn liars_max(&self) -> usize {
@@ -183,16 +181,6 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    /// Stops this member, and keeps it from starting on this directory again.
-    pub(super) fn exclude(&mut self, guard: &mut HistoryGuard, why: Exclusion) {
-        if guard.stop.is_none() {
-            guard.runs.usability = Usability::Excluded(why);
-            self.outside.host.record(RunWrite::of_runs(&guard.runs));
-            guard.stop = Some(Stop::Excluded(why));
-            self.is_flush_due = true;
-        }
-    }
-
     /// Reports each process once.
     pub(super) fn report_conflict(
         &mut self,
@@ -201,6 +189,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         process: u64,
         reason: &str,
     ) {
+        if guard.reported.len() > 2 * MEMBERS_MAX {
+            guard.reported.clear();
+        }
         if guard.reported.insert(peer, process) != Some(process) {
             tracing::error!(
                 %peer,

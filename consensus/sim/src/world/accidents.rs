@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use synod_core::{Described, Index, Managed, Members, NodeId, Protocol};
 use synod_node::{
-    Application, Arrival, Caller, Credentials, KnownPeers, Listing, Past, PeerReport, Promise, Stop,
-    Witnessed, read_witnessed,
+    Application, Arrival, Caller, Credentials, KnownPeers, Listing, LoneFounder, Past, PeerReport, Promise,
+    Stop, Witnessed, read_witnessed,
 };
 use synod_wal::sim_disk::{Loss, SimDisk};
 
@@ -71,7 +71,7 @@ impl<F: Family, S: Subject> World<F, S> {
 
     pub(super) fn copy_volume(&mut self, id: NodeId) -> Option<VolumeCopy> {
         let (seed, voters) = (self.disk_rng.next_u64(), self.voters());
-        let process = self.node(id).running.as_mut()?.member.credentials(id)?.process;
+        let process = self.greeting(id, id).credentials?.process;
         // Any other run that a peer remembers from now on is a later one.
         if !self.is_witnessed(id, |seen| seen.run.process == process) {
             return None;
@@ -105,7 +105,7 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// Whether no accident or change is in progress, and what each other voter remembers of this one passes `test`.
-    fn is_witnessed(&mut self, id: NodeId, test: impl Fn(&Witnessed) -> bool) -> bool {
+    pub(super) fn is_witnessed(&mut self, id: NodeId, test: impl Fn(&Witnessed) -> bool) -> bool {
         let voters = self.voters();
         let members = Members::of(voters.iter().copied());
         let is_calm = self.nodes.iter().all(|node| node.has_own_volume());
@@ -216,7 +216,7 @@ impl<F: Family, S: Subject> World<F, S> {
             reports.push(match is_asked {
                 true => self.report_on_founder(peer, id),
                 false => Caller { cluster: CLUSTER, to: id, greeting: self.greeting(peer, id) }
-                    .report(id, CLUSTER, 0),
+                    .report(LoneFounder { id, cluster: CLUSTER, founders_digest: 0, name: 0 }),
             });
         }
         let arrival = Arrival::choose(

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_core::{Level, NodeId, Time};
-use synod_node::{Greeting, KnownPeers, LinkEvent, Rejection};
+use synod_node::{Caller, Greeting, KnownPeers, LinkEvent, Rejection};
 
-use super::{Event, Waits, World, turn_after_pause};
+use super::{CLUSTER, Event, Waits, World, turn_after_pause};
 use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
@@ -225,18 +225,19 @@ impl<F: Family, S: Subject> World<F, S> {
                     TraceKind::Note(format!("refuses a connection: {rejection}"))
                 });
                 self.redial(from, to, backoff);
-                if rejection == Rejection::Removed(from) {
-                    self.with(from, |member, now| member.link(now, to, LinkEvent::Removed));
-                } else if rejection == Rejection::Duplicate(from) {
-                    self.with(from, |member, now| member.link(now, to, LinkEvent::Duplicate));
+                if let Some(event) = LinkEvent::of_refusal(from, rejection.to_string().as_bytes()) {
+                    self.with(from, |member, now| member.link(now, to, event));
                 }
             }
         }
     }
 
     pub(super) fn greeting(&mut self, from: NodeId, to: NodeId) -> Greeting {
-        let node = self.node(from);
-        let credentials = node.running.as_mut().and_then(|running| running.member.credentials(to));
+        let node = &mut self.nodes[from.0 as usize - 1];
+        let credentials = node
+            .running
+            .as_mut()
+            .and_then(|running| running.member.credentials(node.clock.shows(self.now), to));
         Greeting { from, addresses: node.urls(), level: node.level, credentials }
     }
 
@@ -258,7 +259,13 @@ impl<F: Family, S: Subject> World<F, S> {
         self.connection(from, to).into_iter().for_each(|connection| connection.receiver_life = life);
         let greeting = self.greeting(from, to);
         let mut answer = Ok(self.node(to).level);
-        self.with(to, |member, now| answer = member.admit(now, greeting).and(answer));
+        if self.restore_changes_id && self.node(from).is_restored != self.node(to).is_restored {
+            let (caller, refusal) =
+                (Caller { cluster: !CLUSTER, to, greeting }, Err(Rejection::Unknown(from)));
+            self.with(to, |member, now| answer = member.greeted_by_other_cluster(now, &caller).and(refusal));
+        } else {
+            self.with(to, |member, now| answer = member.admit(now, greeting).and(answer));
+        }
         self.schedule(from, to, Duration::ZERO, Stage::Answer(answer));
         if answer.is_ok() {
             self.dial_if_down(to, from, Duration::ZERO);

@@ -2,8 +2,11 @@
 //!
 //! The ledger ends there. When the two sides meet, the smaller one must stop, and the other must continue as one.
 
+use std::time::Duration;
+
 use synod_core::{Described, NodeId, Protocol};
 
+use super::node::Health;
 use super::{LIVENESS_ELECTIONS_MAX, World};
 use crate::family::Family;
 use crate::faults::FaultKind;
@@ -28,6 +31,7 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         let turn = self.rng.below(voters.len() as u64) as usize;
         voters.rotate_left(turn);
+        self.restore_changes_id = self.rng.chance(0.5);
         let is_final = self.ledger.judging() == Judging::Places;
         match (kinds[self.rng.below(kinds.len() as u64) as usize], &voters[..]) {
             (FaultKind::Clone, _) => self.try_clone(voters[0]),
@@ -35,6 +39,7 @@ impl<F: Family, S: Subject> World<F, S> {
             (FaultKind::MissedRestore, _) if is_final && self.plan.nodes > 1 => {
                 self.restore_all_but_one(&voters)
             }
+            (FaultKind::MissedRestore, _) if is_final => self.restore_founder_alone(&voters),
             (FaultKind::Rollback, &[old, back, late]) if is_final => self.roll_back_unseen(old, back, late),
             (FaultKind::Rollback, &[dead, back, writer, _, _]) if self.plan.is_automatic => {
                 self.block_a_repair(dead, back, writer);
@@ -109,7 +114,49 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// The backup is that of the empty state, so the cluster keeps its ID.
+    /// The first founder is restored as a cluster of one, while the others serve or are down.
+    fn restore_founder_alone(&mut self, voters: &[NodeId]) {
+        let (first, empty, are_down) = (NodeId(1), self.empty_volume(), self.rng.chance(0.6));
+        let others: Vec<NodeId> = voters.iter().copied().filter(|id| *id != first).collect();
+        if others.len() == voters.len() || !self.is_witnessed(first, |_| true) {
+            return;
+        }
+        self.begin_fork(first, FaultKind::MissedRestore, "is restored as a cluster of one");
+        others.iter().filter(|_| are_down).for_each(|id| self.crash(*id, None, Duration::ZERO));
+        let own = self.swap_volume(first, empty);
+        self.node(first).is_restored = true;
+        if !are_down {
+            return self.expect_exclusion(first, voters);
+        }
+        self.passes(first, Some(0));
+        // The second time, nobody is there to stop them.
+        for _ in 0..2 {
+            others.iter().for_each(|id| self.start_again(*id));
+            if !self.write_until(first, |world| others.iter().all(|id| world.stopped(*id).is_some())) {
+                return self.broken((
+                    "one history",
+                    format!("{others:?} run after {first:?} was restored without them"),
+                ));
+            }
+            self.take_down(first);
+        }
+        self.swap_volume(first, own);
+        self.node(first).is_restored = false;
+        voters.iter().for_each(|id| self.start_again(*id));
+        if !self.passes(others[0], Some(self.ledger.len() as u64)) {
+            self.broken((
+                "termination",
+                format!("{others:?} commit nothing after {first:?} has its old directory back"),
+            ));
+        }
+    }
+
+    fn start_again(&mut self, id: NodeId) {
+        self.node(id).health = Health::Fine;
+        self.bring_up(id);
+    }
+
+    /// The backup is that of the empty state.
     fn restore_all_but_one(&mut self, voters: &[NodeId]) {
         if F::Protocol::losses_max(voters.len()) == 0 {
             return;
@@ -132,7 +179,7 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         self.run_for(self.plan.answer);
-        self.crash(old, None, std::time::Duration::ZERO);
+        self.crash(old, None, Duration::ZERO);
         self.begin_fork(back, FaultKind::Rollback, "is rolled back while its only witness is down");
         self.swap_volume(back, copy.volume);
         self.bring_up(late);

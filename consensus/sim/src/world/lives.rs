@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_core::{Config, Level, MemberAttributes, Members, NodeId, Protocol, Time};
-use synod_node::{Detection, DirectoryState, Run, RunError, Settings, first_command_number};
+use synod_node::{Detection, DirectoryState, Exclusion, Run, RunError, Settings, first_command_number};
 use synod_replica::{CompactionPolicy, Halt, Limits, TransferLimits};
 
 use super::node::{End, Health, Member, Running};
@@ -127,6 +127,8 @@ impl<F: Family, S: Subject> World<F, S> {
                 Err(RunError::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => {
                     return self.events.push(now + self.plan.election / 4, Event::Start { node: id });
                 }
+                Err(RunError::Excluded(Exclusion::Removed(_))) => return self.depart(id),
+                Err(RunError::Excluded(why)) => return self.stop_for_directory(id, &why.into()),
                 Err(error) => return self.disk_failed_with(id, &error.to_string()),
             };
         }

@@ -168,6 +168,8 @@ pub struct World<F: Family, S: Subject> {
     compares_histories: bool,
     /// Whether a trial has begun a second history, so that the ledger has ended.
     is_forked: bool,
+    /// Whether restored members have another cluster ID than the rest.
+    restore_changes_id: bool,
     leaders: Leaders,
     rng: Rng,
     disk_rng: Rng,
@@ -262,6 +264,7 @@ impl<F: Family, S: Subject> World<F, S> {
             ledger: Ledger::new(judging),
             compares_histories: false,
             is_forked: false,
+            restore_changes_id: false,
             leaders: Leaders::default(),
             disk_rng: rng.fork(),
             byzantine_rng: rng.fork(),

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use synod_core::NodeId;
 use synod_net::{Identity, Inbound, PageFuture, PeerListener, Transport};
-use synod_node::{Caller, Greeting, LinkEvent, MEMBERS_MAX, PeerReport, Rejection};
+use synod_node::{Caller, Greeting, LinkEvent, LoneFounder, MEMBERS_MAX, PeerReport, Rejection};
 use tokio::sync::oneshot;
 
 use super::Pages;
@@ -58,14 +58,12 @@ impl ArrivalPort {
     pub async fn listen(
         identity: Identity,
         listeners: Vec<PeerListener>,
-        founders_digest: u64,
+        founder: LoneFounder,
     ) -> Vec<PeerReport> {
-        let Identity { me, cluster, .. } = identity;
         let hosts = identity.addresses.iter().map(|address| address.host.clone()).collect();
         let port = ArrivalPort::open(identity, listeners, Box::new(|_, _| None), hosts);
         tokio::time::sleep(LISTEN_BEFORE_FOUNDING).await;
-        let reports =
-            port.callers().iter().map(|caller| caller.report(me, cluster, founders_digest)).collect();
+        let reports = port.callers().iter().map(|caller| caller.report(founder)).collect();
         port.close().await;
         reports
     }

@@ -262,8 +262,8 @@ impl<W: Send + 'static> Inbound for PeerPort<W> {
         let _ = self.inbox.push(Event::Greeting(greeting, answer));
     }
 
-    fn other_cluster(&self, caller: Caller) {
-        let _ = self.inbox.push(Event::OtherCluster(caller));
+    fn other_cluster(&self, caller: Caller, answer: oneshot::Sender<Result<(), Rejection>>) {
+        let _ = self.inbox.push(Event::OtherCluster(Box::new(caller), answer));
     }
 
     fn credentials(&self, to: NodeId, answer: oneshot::Sender<Option<Credentials>>) {

@@ -33,7 +33,7 @@ pub(crate) enum Event<W> {
     /// A peer connects.
     Greeting(Greeting, oneshot::Sender<Result<(), Rejection>>),
     /// A process of another cluster has dialled this member.
-    OtherCluster(Caller),
+    OtherCluster(Box<Caller>, oneshot::Sender<Result<(), Rejection>>),
     /// This member connects to a peer.
     Credentials(NodeId, oneshot::Sender<Option<Credentials>>),
     /// The connection to a peer has changed.

@@ -221,8 +221,10 @@ impl<P: Described, S: Service> Turn<P, S> {
                 Event::Request(request, answer) => node.request(now, request, answer),
                 // The peer may have disconnected.
                 Event::Greeting(greeting, answer) => _ = answer.send(node.admit(now, greeting)),
-                Event::Credentials(to, answer) => _ = answer.send(node.credentials(to)),
-                Event::OtherCluster(caller) => node.greeted_by_other_cluster(now, &caller),
+                Event::Credentials(to, answer) => _ = answer.send(node.credentials(now, to)),
+                Event::OtherCluster(caller, answer) => {
+                    _ = answer.send(node.greeted_by_other_cluster(now, &caller))
+                }
                 Event::Link(peer, event) => node.link(now, peer, event),
                 Event::MoveLeader(to, answer) => node.move_leader(now, to, answer),
                 Event::HandOver(answer) => node.hand_over(now, answer),

@@ -12,7 +12,7 @@ use synod::engine::ArrivalPort;
 use synod_core::NodeId;
 use synod_front::values::Address;
 use synod_net::{Identity, PeerSecurity};
-use synod_node::{Arrival, Past, PeerReport};
+use synod_node::{Arrival, LoneFounder, Past, PeerReport, name_digest};
 
 use super::cluster_page::{ANSWER_MAX, ListedMember, Page, PageError, ask};
 use super::founder;
@@ -22,6 +22,7 @@ use crate::identity_file::Membership;
 use crate::layout::{LayoutLock, etcd_files, has_member};
 use crate::listeners::listen_peers;
 use crate::protocol::DiskLoss;
+use crate::remedy;
 
 const ROUNDS: usize = 5;
 
@@ -94,7 +95,9 @@ pub(crate) async fn listen_if_only_founder(
         addresses: founder.own_addresses(&[]),
         security: security.clone(),
     };
-    may_found(settings, founder.member, &ArrivalPort::listen(identity, listeners, 0).await)
+    let name = name_digest(&founding.cluster.token, &settings.name);
+    let lone = LoneFounder { id: founder.member, cluster: founder.cluster, founders_digest: 0, name };
+    may_found(settings, founder.member, &ArrivalPort::listen(identity, listeners, lone).await)
 }
 
 fn may_found(settings: &Settings, id: NodeId, reports: &[PeerReport]) -> Result<(), MemberError> {
@@ -108,12 +111,9 @@ fn may_found(settings: &Settings, id: NodeId, reports: &[PeerReport]) -> Result<
 fn lost(settings: &Settings, id: NodeId) -> MemberError {
     MemberError::Join(format!(
         "{} is empty, but member {id} has run before, and its promises and votes were lost with its \
-         data: it must not vote again under its old ID. If its volume is not mounted, mount it. Otherwise remove \
-         it (etcdctl member remove {id}), add it \
-         again (etcdctl member add {} --peer-urls=...), and start it with \
-         --initial-cluster-state=existing; or start it with --auto-replace",
+         data: it must not vote again under its old ID. If its volume is not mounted, mount it. {}",
         settings.data_dir.display(),
-        settings.name
+        remedy::replacement(settings, &id.to_string())
     ))
 }
 

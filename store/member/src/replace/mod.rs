@@ -17,7 +17,7 @@ pub(crate) mod scale;
 use std::sync::Arc;
 
 use synod_net::PeerSecurity;
-use synod_node::{Past, Stop, manages_members};
+use synod_node::{Exclusion, Past, Stop, manages_members};
 use synod_wal::LogError;
 
 use self::remote::Survey;
@@ -30,6 +30,8 @@ use crate::protocol::Served;
 /// Whether a member that has ended with this error should try to replace itself.
 pub(crate) fn may_replace(settings: &Settings, error: &MemberError) -> bool {
     let is_lost = match error {
+        // Only the operator knows which of the two clusters is wanted.
+        MemberError::Excluded(Exclusion::OldClusterServes(_)) => false,
         MemberError::Removed
         | MemberError::Excluded(_)
         | MemberError::Stopped(Stop::RepairBlocked(_))

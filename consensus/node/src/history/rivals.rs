@@ -1,0 +1,91 @@
+//! A *rival* is a cluster that has a member at this member's address, and is not this member's cluster.
+//!
+//! A restore changes the IDs of cluster and members, so the two sides exchange no claims. They meet only in the handshake.
+//!
+//! | this member | the caller | who stops |
+//! |---|---|---|
+//! | has founded a cluster of one on an empty directory | | this member |
+//! | was restored, and has a quorum | has no quorum | the caller: it was superseded |
+//! | was restored as a cluster of one | has a quorum | this member: a restore never stops a cluster that serves |
+//! | is one of several voters | was restored, with most of them | this member, in `verdict` |
+
+use synod_core::{Described, NodeId, Time};
+
+use super::{HistoryGuard, Phase};
+use crate::claim::{Credentials, Verdict, name_digest};
+use crate::failure::Exclusion;
+use crate::mutants::Mutant;
+use crate::{Application, Caller, Greeting, Host, Node, Rejection};
+
+impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+    /// Processes the call of a process with another cluster ID, which is never admitted.
+    ///
+    /// # Errors
+    /// If the caller must learn more than that.
+    pub fn greeted_by_other_cluster(&mut self, now: Time, caller: &Caller) -> Result<(), Rejection> {
+        let (greeting, settings) = (&caller.greeting, &self.settings);
+        let is_related = |it: &Credentials| it.founders_digest == settings.founders_digest;
+        let Some(theirs) = greeting.credentials.filter(is_related) else { return Ok(()) };
+        let name = settings.attributes.as_ref().map_or(0, |own| name_digest(&settings.token, &own.name));
+        let outcome = self.with_guard(|node, guard| {
+            let peer = node.roster.member_at(&greeting.addresses);
+            if theirs.expected_directory.is_some() || peer.is_some() && theirs.has_history {
+                node.report_conflict(guard, greeting.from, theirs.process, "it has another cluster ID");
+            }
+            if let Some(peer) = peer.filter(|_| theirs.is_restored) {
+                guard.restored_elsewhere.insert(peer, now);
+            }
+            if !caller.has_known(node.id(), name) {
+                return Ok(());
+            }
+            if node.is_lone(guard) && node.roster.is_only_founder() {
+                node.exclude(guard, Exclusion::OtherHistory(greeting.from));
+            }
+            node.judge_predecessor(guard, now, greeting.from, &theirs)
+        });
+        outcome.unwrap_or(Ok(()))
+    }
+
+    /// The same for a caller with this cluster's ID, which a backup keeps when it is restored for the second time.
+    pub(crate) fn check_rival(&mut self, now: Time, greeting: &Greeting) -> Result<(), Rejection> {
+        let (from, Some(theirs)) = (greeting.from, greeting.credentials) else { return Ok(()) };
+        let outcome = self.with_guard(|node, guard| {
+            let has_known_another = theirs.expected_directory.is_some_and(|it| guard.runs.replaces(it));
+            if !guard.runs.is_restored || !has_known_another || !node.roster.is_only_founder() {
+                return Ok(());
+            }
+            node.report_conflict(guard, from, theirs.process, "a restore has missed it");
+            node.judge_predecessor(guard, now, from, &theirs)
+        });
+        outcome.unwrap_or(Ok(()))
+    }
+
+    /// Decides between a restored member and a member of the cluster that was here before.
+    fn judge_predecessor(
+        &mut self,
+        guard: &mut HistoryGuard,
+        now: Time,
+        from: NodeId,
+        theirs: &Credentials,
+    ) -> Result<(), Rejection> {
+        if !guard.runs.is_restored || !self.knows_members(guard) || Mutant::RestoreIgnoresOldMembers.is_on() {
+            return Ok(());
+        }
+        let is_alone = self.roster.latest().is_only_voter(self.id());
+        if theirs.has_quorum {
+            if is_alone && self.roster.is_only_founder() {
+                self.exclude(guard, Exclusion::OldClusterServes(from));
+            }
+            return Ok(());
+        }
+        let serves =
+            guard.stop.is_none() && self.head().is_some() && (is_alone || self.has_quorum(guard, now));
+        if serves { Err(Rejection::Superseded(from)) } else { Ok(()) }
+    }
+
+    /// Whether this member takes part, and is connected to a majority that does.
+    pub(super) fn has_quorum(&self, guard: &HistoryGuard, now: Time) -> bool {
+        let takes_part = |id| guard.verdict(id) == Verdict::Accepted && self.roster.is_connected(now, id);
+        guard.phase == Phase::Running && self.is_majority(|id| id == self.id() || takes_part(id))
+    }
+}

@@ -1,0 +1,79 @@
+//! What an operator can do about a member that has stopped, under its protocol.
+
+use synod_core::Order;
+use synod_node::{Exclusion, manages_members};
+
+use crate::config::Settings;
+use crate::error::MemberError;
+use crate::layout::Paths;
+use crate::protocol::{Job, Served};
+
+/// Adds the remedy to the error that has ended a member.
+pub(crate) fn with_advice(settings: &Settings, cause: MemberError) -> MemberError {
+    if let MemberError::Excluded(why) = cause {
+        return MemberError::Join(format!("{cause}. {}", after_exclusion(settings, why)));
+    }
+    let mut wal_dir = settings.wal_dir.clone();
+    if let MemberError::LostLog(_) = cause {
+        // Any directory without a log will do, and the log's own may be gone.
+        wal_dir = Some(Paths::of(&settings.data_dir).state);
+    } else if cause.damage().is_none() {
+        return cause;
+    }
+    if settings.protocol.run(OrderOf) != Order::Total {
+        return cause;
+    }
+    let flag = wal_dir.map(|dir| format!(" --wal-dir {}", dir.display())).unwrap_or_default();
+    let command = format!("synod recover {}{flag} --save FILE", settings.data_dir.display());
+    MemberError::Unrepaired { cause: Box::new(cause), command }
+}
+
+struct OrderOf;
+
+impl Job for OrderOf {
+    type Output = Order;
+
+    fn run<P: Served>(self) -> Order {
+        P::ORDER
+    }
+}
+
+fn after_exclusion(settings: &Settings, why: Exclusion) -> String {
+    match why {
+Exclusion::OldClusterServes(_) => "To use the restored state, stop all old members, and start this one once with \
+             --force-new-cluster. To rejoin them, move this directory away, and replace the member".to_owned(),
+Exclusion::Superseded(_) => "Restore the same backup here, or add this member to the restored cluster with an empty data directory. \
+             If the restore was a mistake, put that member's old directory back, or stop it and start this one with --force-new-cluster"
+.to_owned(),
+_ => format!("If its volume or a peer's is not mounted, mount it and start them again. {}", replacement(settings, "ID")),
+}
+}
+
+/// The sentence on replacing the member with this ID.
+pub(crate) fn replacement(settings: &Settings, id: &str) -> String {
+    settings.protocol.run(Replacement { name: &settings.name, id })
+}
+
+struct Replacement<'a> {
+    name: &'a str,
+    id: &'a str,
+}
+
+impl Job for Replacement<'_> {
+    type Output = String;
+
+    fn run<P: Served>(self) -> String {
+        let Replacement { name, id } = self;
+        if !P::CHANGES_MEMBERS {
+            return format!(
+                "Under --protocol={} a member cannot be replaced: continue without it, or copy the keys to a new cluster",
+                P::NAME
+            );
+        }
+        let automatic = if manages_members::<P>() { "; or start it with --auto-replace" } else { "" };
+        format!(
+            "Otherwise remove it (etcdctl member remove {id}), add it again (etcdctl member add {name} --peer-urls=...), and start it \
+             on an empty directory with --initial-cluster-state=existing{automatic}"
+        )
+    }
+}
