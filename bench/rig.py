@@ -142,6 +142,9 @@ class Member:
         finally:
             self.cluster.command("resume", member=self.number)
 
+    def slow_disk(self, seconds: float) -> None:
+        self.cluster.command("slow-disk", member=self.number, seconds=seconds)
+
     def is_running(self) -> bool:
         return bool(self.cluster.command("running", member=self.number)["running"])
 

@@ -70,4 +70,15 @@ pub enum Hint {
     },
     /// This replica did not run for this long, so the silence of its peers means nothing.
     Paused(Duration),
+    /// How slow the voters are at present.
+    Pace(Pace),
+}
+
+/// How long a step of the protocol takes that needs a quorum's disks; zero on a healthy cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pace {
+    /// For the fastest quorum.
+    pub quorum: Duration,
+    /// For the fastest quorum without this replica; [`Duration::MAX`] if there is none.
+    pub others: Duration,
 }

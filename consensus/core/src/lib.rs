@@ -39,7 +39,7 @@ pub use awaiting::Awaiting;
 pub use command::{Batch, Command, CommandId, batch_bytes, empty_batch};
 pub use described::{Coordinator, Described, Order};
 pub use effects::{Answer, Delivery, Outbound, Refusal, SendCondition, Special, Stamped};
-pub use input::{Hint, Input};
+pub use input::{Hint, Input, Pace};
 pub use lineage::{DigestAt, Head, Lineage, SavedLineage};
 pub use machine::{
     Audience, Frozen, Machine, MemorySnapshot, Merging, ReadJob, SnapshotRef, SnapshotSource, Tuning,

@@ -90,6 +90,8 @@ pub trait LeaseKeeper {
     fn demote(&mut self);
     /// Leases may have been renewed until now without a command in the log.
     fn assume_renewed(&mut self, now: Time);
+    /// The leader has renewed this lease by now.
+    fn note_renewed(&mut self, lease: i64, now: Time);
     /// Renews a lease here; `None` if it has expired or does not exist.
     fn renew(&mut self, lease: i64, now: Time) -> Option<Renewal>;
     /// The command that shows every replica that these leases were renewed.
@@ -107,7 +109,7 @@ pub trait LeaseKeeper {
 pub struct Renewal {
     /// Its TTL in seconds.
     pub ttl: i64,
-    /// Whether the log holds a shorter remaining time, which the renewal command resets.
+    /// Whether the log may hold a shorter remaining time, which the renewal command resets.
     pub has_checkpoint: bool,
 }
 
@@ -126,8 +128,10 @@ impl Level {
     pub const BEATS: Level = Level(2);
     /// The identity and the digest of a history; compressed transfers of the state.
     pub const HISTORIES: Level = Level(3);
+    /// Lease renewals without the log.
+    pub const RENEWALS: Level = Level(4);
     /// This release.
-    pub const CURRENT: Level = Level::HISTORIES;
+    pub const CURRENT: Level = Level::RENEWALS;
 }
 
 /// The attributes that a member publishes.

@@ -112,6 +112,11 @@ pub trait Protocol: Sized {
         false
     }
 
+    /// Whether this replica leads, and needs no peer for its decisions.
+    fn decides_alone(&self) -> bool {
+        false
+    }
+
     /// Whether a failover may lose decided entries.
     fn may_lose_decisions(&self) -> bool {
         false

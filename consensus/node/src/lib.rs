@@ -46,6 +46,7 @@ pub mod mutants;
 mod node;
 mod numbered;
 mod outside;
+mod pace;
 mod peers;
 mod placement;
 mod publishing;

@@ -1,7 +1,7 @@
 //! Which peers are reachable, when to replace the leader, and whether this member is isolated.
 //!
-//! Every member sends each peer a [`Beat`]. A peer is *unreachable* once its connection has closed, or it has been
-//! silent for longer than its [`Detector`] allows. A member that loses its leader says so in its beats; when a quorum
+//! Every member sends each peer a [`Beat`]. A peer is *unreachable* once its connection has closed and cannot be
+//! opened again, or it has been silent for longer than its [`Detector`] allows. A member that loses its leader says so in its beats; when a quorum
 //! has, the member with the longest log starts an election, and the others follow one by one in case it fails. So one
 //! member with a broken link cannot depose a leader that the others hear.
 //!
@@ -14,6 +14,7 @@ use std::time::Duration;
 use synod_core::{Coordinator, Described, Hint, Level, NodeId, Time};
 
 use crate::detector::Detector;
+use crate::mutants::Mutant;
 use crate::{Application, Beat, Detection, Envelope, Host, LinkEvent, Node, Report, Settings};
 
 /// A member is isolated after this many heartbeats without a leader or a quorum that could elect one. The others may
@@ -194,7 +195,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     pub(crate) fn on_link_event(&mut self, now: Time, id: NodeId, event: LinkEvent) {
-        if !self.detects_failures() || event == LinkEvent::Answered {
+        // A proxy may have reset the connection. A dead process refuses the next one at once.
+        let is_unconfirmed = event == LinkEvent::Down && !Mutant::TrustsClosedConnections.is_on();
+        if !self.detects_failures() || event == LinkEvent::Answered || is_unconfirmed {
             return;
         }
         self.note_time(now);
@@ -219,6 +222,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.judge_silence(now);
         self.judge_leader(now);
         let isolated_at = self.judge_isolation(now);
+        self.judge_pace(now);
         self.send_beats(now);
         let campaign_at = self.campaign_if_due(now);
         if before != (self.liveness.suspects_leader, self.liveness.is_isolated) {
@@ -299,7 +303,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     /// Whether this member and the voters that pass `test` are a quorum.
-    fn is_quorum(&self, test: impl Fn(NodeId) -> bool) -> bool {
+    pub(crate) fn is_quorum(&self, test: impl Fn(NodeId) -> bool) -> bool {
         let members = self.roster.latest();
         let has_quorum = |voters: &BTreeSet<NodeId>| {
             let count = voters.iter().filter(|id| **id == self.id() || test(**id)).count();
@@ -319,6 +323,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         };
         let is_connected = leader.is_some_and(|leader| self.reaches(now, leader))
             || self.is_quorum(can_help)
+            || self.replica.protocol().decides_alone()
             || !self.roster.latest().contains(me);
         let since = (!is_connected).then(|| self.liveness.cut_off_since.unwrap_or(now));
         self.liveness.cut_off_since = since;
@@ -336,14 +341,14 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Sends a beat if one is due, or if this member's view has changed.
     fn send_beats(&mut self, now: Time) {
-        let Liveness { peers, suspects_leader, is_isolated, sync_time, .. } = &self.liveness;
+        let Liveness { peers, suspects_leader, is_isolated, .. } = &self.liveness;
         let beat = Beat {
             term: self.seen.status.term,
             leader: self.seen.status.leader.filter(|_| !(*suspects_leader || *is_isolated && self.leads())),
             uses_leases: self.replica.protocol().uses_leases(),
             last: self.seen.last,
             priority: self.settings.leader_priority,
-            sync_time: *sync_time,
+            sync_time: self.disk_delay(now),
             unreachable: peers.iter().filter(|(_, peer)| peer.is_unreachable()).map(|(id, _)| *id).collect(),
         };
         let is_due = now >= self.liveness.beat_at;
@@ -377,7 +382,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let wait_for = |id| match agreeing(id) {
             // Where peers may lie, every member asks for the view change itself.
             _ if id == me || id == leader || !self.reaches(now, id) || !P::PEERS_ARE_HONEST => Duration::ZERO,
-            Some(beat) if rank(id, beat) > rank(me, &self.liveness.beat) => heartbeat / 2,
+            Some(beat) if rank(id, beat) > rank(me, &self.liveness.beat) => {
+                heartbeat / 2 + self.pace.told.quorum * 2
+            }
             Some(_) => Duration::ZERO,
             None => heartbeat / 10,
         };

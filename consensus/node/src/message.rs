@@ -12,6 +12,7 @@ use synod_replica::Packet;
 
 use crate::Beat;
 use crate::claim::Claim;
+use crate::leases::LeaseMessage;
 
 /// Peer URLs in a request.
 const URLS_MAX: u64 = 64;
@@ -213,6 +214,8 @@ pub enum Envelope<M> {
     Service(bytes::Bytes),
     /// The sender's position in its history; only for peers that have sent credentials.
     Claim(Box<Claim>),
+    /// Lease renewals that are not in the log.
+    Lease(Box<LeaseMessage>),
 }
 
 impl Wire for MemberRequest {
@@ -370,6 +373,10 @@ impl<M: Wire> Wire for Envelope<M> {
                 out.extend_from_slice(&[4]);
                 message.encode(out);
             }
+            Envelope::Lease(message) => {
+                out.extend_from_slice(&[6]);
+                message.encode(out);
+            }
             Envelope::Claim(claim) => {
                 out.extend_from_slice(&[5]);
                 claim.encode(out);
@@ -389,7 +396,8 @@ impl<M: Wire> Wire for Envelope<M> {
             3 => Beat::decode(from).map(Envelope::Beat),
             4 => from.bytes("message").map(Envelope::Service),
             5 => Wire::decode(from).map(Envelope::Claim),
-            other => Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 5" }),
+            6 => Wire::decode(from).map(Envelope::Lease),
+            other => Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 6" }),
         }
     }
 }

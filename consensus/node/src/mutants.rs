@@ -13,8 +13,16 @@ synod_core::thread_mutants! {
     TimeoutForgetsAddress,
     /// Removed members are remembered only in memory, so they are not notified after a restart.
     ForgetsRemovedMembers,
-    /// A lease renewal is acknowledged without a command in the log, although the next leader relies on the log.
+    /// A lease renewal is acknowledged although only the leader knows of it.
     RenewsWithoutLog,
+    /// A new leader does not ask whether it has missed a renewal.
+    TrustsOwnRenewals,
+    /// An election gets one election timeout, however slow disks and links are.
+    ElectionsIgnoreSlowness,
+    /// A leader with a slow disk steps down, although no other member could do better.
+    SlowLeaderStepsDown,
+    /// A closed connection counts as a dead peer, without another attempt to connect.
+    TrustsClosedConnections,
     /// Members do not compare their histories, and assume that committed entries match.
     MergesHistories,
     /// A member whose data directory is an older copy takes part as if nothing had happened.

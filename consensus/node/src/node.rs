@@ -15,6 +15,7 @@ use crate::leases::LeaseState;
 use crate::liveness::Liveness;
 use crate::mutants::Mutant;
 use crate::outside::Outside;
+use crate::pace::PaceWatch;
 use crate::placement::Placement;
 use crate::publishing::Publishing;
 use crate::roster::Roster;
@@ -35,6 +36,7 @@ pub struct Node<P: Described, M: Application, H: Host<P, M>> {
     pub(crate) history: Option<Box<HistoryGuard>>,
     pub(crate) liveness: Liveness,
     pub(crate) placement: Placement,
+    pub(crate) pace: PaceWatch,
     pub(crate) space: SpaceWatch,
     pub(crate) leasing: LeaseState,
     pub(crate) changes: Changes,
@@ -96,6 +98,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             history,
             liveness: Liveness::default(),
             placement: Placement::default(),
+            pace: PaceWatch::default(),
             space: SpaceWatch::default(),
             leasing: LeaseState::default(),
             changes: Changes::default(),
@@ -158,6 +161,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         match envelope {
             Envelope::Service(_) => {}
             Envelope::Claim(claim) => self.on_claim(now, from, *claim),
+            Envelope::Lease(message) => self.on_lease_message(now, from, *message),
             Envelope::Beat(beat) => self.on_beat(now, from, beat),
             Envelope::Packet(packet) => self.replica.receive(now, from, packet),
             Envelope::Request(number, request) => self.on_request(now, from, number, request),
@@ -210,7 +214,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.history_stop()?;
         self.note_time(now);
         self.check_peers(now);
-        self.propose_renewals(now);
+        self.flush_renewals(now);
         if self.replica.take_snapshot_damage() {
             self.rewrite_files();
         }
@@ -233,6 +237,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 Done::GateBarrier(number, outcome) => self.on_gate_barrier(now, number, outcome),
                 Done::FirstMarkBarrier(number, outcome) => self.on_first_mark_barrier(number, outcome),
                 Done::RequestBarrier(number) => self.route(now, number),
+                Done::NoticeBarrier(number, outcome) => self.on_notice_barrier(now, number, outcome),
                 Done::Renewals(number, outcome) => self.on_renewals(now, number, outcome),
                 Done::InheritanceBarrier(end) => _ = self.seen.inherited.take_if(|known| *known == end),
             }
@@ -266,6 +271,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             self.replica.deadline(),
             self.space.check_at,
             self.lease_deadline(),
+            self.notice_deadline(),
             self.liveness_deadline(),
             self.observation_deadline(),
             self.retry_deadline(),

@@ -45,6 +45,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if self.roster.set_members(in_force, latest) {
             let (in_force, latest) = (self.roster.in_force(), self.roster.latest());
             self.outside.host.report(Report::Members { in_force, latest });
+            self.forget_notices(now);
         }
         let roster = &mut self.roster;
         self.replica

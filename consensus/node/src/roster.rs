@@ -78,6 +78,8 @@ pub enum LinkEvent {
     Answered,
     /// It has closed.
     Down,
+    /// The first attempt to open it again has failed.
+    Gone,
     /// The peer refused it, because this member was removed.
     Removed,
     /// The peer refused it, because another process is connected as this member.
@@ -325,7 +327,11 @@ impl Roster {
                 let since = steady.map_or(now, |link| link.since);
                 self.links.insert(peer, Link { since, heard: now });
             }
-            LinkEvent::Down | LinkEvent::Removed | LinkEvent::Duplicate | LinkEvent::Superseded => {
+            LinkEvent::Down
+            | LinkEvent::Gone
+            | LinkEvent::Removed
+            | LinkEvent::Duplicate
+            | LinkEvent::Superseded => {
                 self.links.remove(&peer);
             }
         }

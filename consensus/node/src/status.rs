@@ -74,11 +74,20 @@ pub(crate) struct StatusTracker {
     isolated_since: Option<Time>,
     /// The last durable record while later ones wait, and since when that has been so.
     waiting_for_disk: Option<(Lsn, Time)>,
+    /// How long the last wait for the disk has lasted, and until when that says something about the next.
+    last_disk_wait: (Duration, Time),
     pub(crate) is_log_full: bool,
     is_open: bool,
 }
 
 impl StatusTracker {
+    /// The longer of the present and the last wait for the disk.
+    pub(crate) fn disk_wait(&self, now: Time) -> Duration {
+        let present = self.waiting_for_disk.map_or(Duration::ZERO, |(_, since)| now.since(since));
+        let (last, until) = self.last_disk_wait;
+        if now < until { present.max(last) } else { present }
+    }
+
     /// The probable cause of a timeout for a client that has waited since `since`.
     pub(crate) fn cause(&self, since: Time, election_timeout: Duration) -> Cause {
         if self.elected_at.is_some_and(|elected| since <= elected && since >= elected - election_timeout * 2)
@@ -222,6 +231,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     fn is_disk_stalled(&mut self, now: Time) -> bool {
         let (written, durable) = self.replica.log_marks();
         let unchanged = self.seen.waiting_for_disk.filter(|(was, _)| *was == durable);
+        if let (Some((_, since)), None) = (self.seen.waiting_for_disk, unchanged) {
+            let waited = now.since(since);
+            self.seen.last_disk_wait = (waited, now + (waited * 4).min(self.stall_after() * 15));
+        }
         self.seen.waiting_for_disk = (written > durable).then(|| unchanged.unwrap_or((durable, now)));
         self.seen.waiting_for_disk.is_some_and(|(_, since)| now.since(since) >= self.stall_after())
     }

@@ -32,6 +32,8 @@ pub(crate) enum Reader<W> {
     Request(u64),
     /// This member as the leader that inherited the log up to this position.
     Inheritance(u64),
+    /// The renewals in the notice with this number.
+    Notice(u64),
     /// The command with this number, which not every release knows.
     Gate(u64),
     /// The first mark of the history, with its number.
@@ -60,6 +62,7 @@ pub(crate) enum Done {
     RequestBarrier(u64),
     FirstMarkBarrier(u64, Result<(), Failure>),
     InheritanceBarrier(u64),
+    NoticeBarrier(u64, Result<(), Failure>),
     Renewals(u64, Result<(), Failure>),
 }
 
@@ -165,6 +168,9 @@ impl<C: Callers> Waiters<C> {
                     self.done.push(Done::InheritanceBarrier(end))
                 }
                 (Reader::Inheritance(_), Err(_)) => {}
+                (Reader::Notice(number), outcome) => {
+                    self.done.push(Done::NoticeBarrier(number, outcome.clone()))
+                }
                 // Where barriers are refused permanently (asynchronous replication after a failover), the leader
                 // relies on its clock.
                 (Reader::Request(number), Ok(()) | Err(Failure::Unsupported(_))) => {

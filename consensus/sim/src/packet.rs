@@ -42,6 +42,7 @@ pub fn show_envelope<M: Debug>(envelope: &Envelope<M>) -> String {
         Envelope::Packet(packet) => show_packet(packet),
         Envelope::Request(_, request) => format!("Request {{ {request:?} }}"),
         Envelope::Reply(_, reply) => format!("Response {{ {reply:?} }}"),
+        Envelope::Lease(message) => format!("{message:?}"),
         Envelope::Claim(claim) => claim.to_string(),
         Envelope::Service(_) => "Service".to_owned(),
         Envelope::Beat(Beat { term, leader, unreachable, .. }) => {

@@ -10,6 +10,7 @@
 //! {"command": "leader"}
 //! ```
 
+use std::cell::RefCell;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use synod_rig::{Cluster, Latency, Member, Program, Supervisor, interrupted};
+use synod_rig::{Cluster, Latency, Member, Program, SlowDisk, Supervisor, interrupted};
 
 /// Members are numbered from 0.
 #[derive(Deserialize)]
@@ -52,6 +53,8 @@ enum Command {
     Resume { member: usize },
     /// Cuts a member off from its peers, and heals all other links.
     Cut { member: usize },
+    /// Delays each sync of a running member by so many seconds, until it exits.
+    SlowDisk { member: usize, seconds: f64 },
     /// Heals all links.
     Heal,
 }
@@ -77,6 +80,7 @@ struct Settings {
 struct Session {
     cluster: Cluster,
     is_relayed: bool,
+    slow_disks: RefCell<Vec<SlowDisk>>,
 }
 
 impl Session {
@@ -93,7 +97,11 @@ impl Session {
         if settings.relayed {
             builder = builder.relayed(Latency::default());
         }
-        Ok(Session { cluster: builder.prepare()?, is_relayed: settings.relayed })
+        Ok(Session {
+            cluster: builder.prepare()?,
+            is_relayed: settings.relayed,
+            slow_disks: RefCell::default(),
+        })
     }
 
     fn describe(&self) -> Value {
@@ -148,6 +156,10 @@ impl Session {
             Command::Cut { member } => {
                 self.member(member)?;
                 self.relayed()?.isolate(member);
+            }
+            Command::SlowDisk { member, seconds } => {
+                let slow = self.member(member)?.slow_disk(Duration::try_from_secs_f64(seconds)?)?;
+                self.slow_disks.borrow_mut().push(slow);
             }
             Command::Heal => self.relayed()?.heal(),
         }
@@ -208,7 +220,7 @@ mod tests {
             launch.subcommand = Some("-c");
             launch.flags = vec!["exec sleep 600".to_owned()];
         });
-        Some(Session { cluster, is_relayed: false })
+        Some(Session { cluster, is_relayed: false, slow_disks: RefCell::default() })
     }
 
     #[test]

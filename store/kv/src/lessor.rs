@@ -1,6 +1,6 @@
 //! The expiry of leases, which only the leader's clock decides (etcd's lessor).
 //!
-//! Nothing here is replicated. But grants and renewals go through the log, so every replica knows by its own clock when
+//! Nothing here is replicated. But every replica learns of grants and renewals, so it knows by its own clock when
 //! a lease ends at the latest. A new leader continues from there, and adds the time of the election: a lease never
 //! expires early, and outlives its TTL only a little.
 //! The time is an argument; a lease that was granted since the last call starts to run at the next one.
@@ -124,6 +124,11 @@ impl Lessor {
         self.bounds.unknown_until = Some(now);
     }
 
+    /// The leader has renewed a lease by now, without a command in the log.
+    pub(crate) fn note_renewed(&mut self, id: i64, lease: &Lease, now: Time) {
+        self.bounds.ends.insert(id, now + seconds(lease.ttl));
+    }
+
     /// A lease was granted; it starts to run at the next call with the time.
     pub(crate) fn granted(&mut self, id: i64, lease: &Lease) {
         if self.leading {
@@ -235,6 +240,8 @@ impl Lessor {
             // Rounded up, so that a lease never ends early by a checkpoint.
             let left = soft.end.map_or(soft.ttl, |end| end.since(now).as_millis().div_ceil(1000) as i64);
             if left > 0 {
+                // A renewal must follow it in the log, also while it is in flight.
+                soft.noted = true;
                 remaining.push((entry.1, left));
             }
         }

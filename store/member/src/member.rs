@@ -362,7 +362,12 @@ async fn serve<P: Served>(
     let mut serving = serve_clients(settings, &node, &checked, tracer.clone(), clients, http, metrics);
     let mut tasks = start_tasks(settings, &node, port, ready);
     tasks.spawn(space::give_back(node.clone(), files, decoding));
-    tasks.spawn(scrub::run(node.clone(), scrubber, settings.upkeep.scrub_bytes_per_second));
+    tasks.spawn(scrub::run(
+        node.clone(),
+        scrubber,
+        settings.upkeep.scrub_bytes_per_second,
+        settings.upkeep.scrub_interval,
+    ));
     tasks.spawn(value_repair::run(node.clone(), P::REPAIR.map(|_| inbox)));
     tasks.spawn(corruption::watch(node.clone(), settings.upkeep.corruption, security.clone()));
 

@@ -211,3 +211,23 @@ fn while_it_saves_a_snapshot() {
     assert_eq!(everything(&mut revived(&cluster)).len(), 2);
     assert!(member.terminate().success());
 }
+
+/// Short values live in snapshots, so room for the next one is kept, also in a burst of writes.
+#[test]
+fn short_values_leave_room_for_a_snapshot() {
+    let cluster = Cluster::prepare(1, &[]);
+    let Some(_disk) = Mounted::at(&cluster.members[0].data, "8m") else { return skipped() };
+    let mut client = revived(&cluster);
+    let put = |key: u64| json!({ "request_put": { "key": base64(format!("k{key}")), "value": base64("v".repeat(350)) } });
+    let batch =
+        |number: u64| json!({ "success": (0..100).map(|key| put(number * 100 + key)).collect::<Vec<_>>() });
+    let refusal = (0..400).find_map(|number| client.call("/v3/kv/txn", &batch(number)).err());
+    assert!(format!("{refusal:?}").contains("space exceeded"), "{refusal:?}");
+    let deleted =
+        client.call("/v3/kv/deleterange", &json!({ "key": base64("k"), "range_end": base64("k6") }));
+    let revision = &deleted.expect("deleting needs no room")["header"]["revision"];
+    client.call("/v3/kv/compaction", &json!({ "revision": revision })).expect("nor does compacting");
+    (0..30).for_each(|number| {
+        until("there is room again", || client.call("/v3/kv/txn", &batch(number)).is_ok())
+    });
+}

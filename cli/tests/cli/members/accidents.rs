@@ -303,7 +303,8 @@ fn a_superseded_majority_stays_stopped() {
         old.iter().for_each(Member::start);
         old.iter().for_each(|member| stops(member, reason));
         put_back(&first[0], &own);
-        cluster.members.iter().for_each(Member::start);
+        first[0].start_with("--force-new-cluster=false");
+        old.iter().for_each(Member::start);
         agree(&cluster);
     }
 }

@@ -5,6 +5,7 @@ mod absences;
 mod accidents;
 mod failover;
 mod leadership;
+mod pressure;
 mod repair;
 mod replacement;
 mod salvage;

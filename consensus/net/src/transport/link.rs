@@ -245,7 +245,8 @@ pub(super) async fn run(link: Arc<Link>, identity: Identity, inbound: Arc<dyn In
     let mut jitter = Rng::new(identity.me.0 ^ link.to.0.rotate_left(32) ^ link.channel as u64);
     let mut backoff = BACKOFF_MIN;
     let mut last_trouble = String::new();
-    for attempt in 0usize.. {
+    let (mut attempt, mut was_up) = (0, false);
+    loop {
         if link.dials_on_demand() {
             while link.has_nothing() {
                 link.ready.notified().await;
@@ -260,11 +261,20 @@ pub(super) async fn run(link: Arc<Link>, identity: Identity, inbound: Arc<dyn In
                 tracing::info!(peer = %link.to, %address, channel = ?link.channel, "connected to a peer");
                 link.set_connected(true);
                 link.report(inbound.as_ref(), LinkEvent::Up(level));
+                let since = Instant::now();
                 let ended = pump(&link, inbound.as_ref(), stream).await;
                 link.set_connected(false);
                 link.report(inbound.as_ref(), LinkEvent::Down);
+                was_up = true;
                 match ended {
                     LinkEnd::Idle => continue,
+                    // The same address at once: the outcome shows whether the peer has died.
+                    LinkEnd::Lost(error)
+                        if link.channel == Channel::Messages && since.elapsed() >= BACKOFF_MIN =>
+                    {
+                        tracing::info!(peer = %link.to, %address, %error, "the connection to a peer has closed");
+                        continue;
+                    }
                     LinkEnd::Lost(error) => error.to_string(),
                 }
             }
@@ -283,6 +293,10 @@ pub(super) async fn run(link: Arc<Link>, identity: Identity, inbound: Arc<dyn In
             }
             Err(_) => format!("no connection within {CONNECT_MAX:?}"),
         };
+        attempt += 1;
+        if std::mem::take(&mut was_up) {
+            link.report(inbound.as_ref(), LinkEvent::Gone);
+        }
         if link.channel == Channel::Beats {
             // The next attempt waits for the next beat. The link for messages already warns about this peer.
             link.set_connected(false);

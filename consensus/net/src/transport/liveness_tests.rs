@@ -153,7 +153,7 @@ async fn time_to_report_a_close(scheme: Scheme) -> Duration {
     until(|| has(LinkEvent::Answered)).await;
     let closed = Instant::now();
     drop(stop_receiver);
-    until(|| has(LinkEvent::Down)).await;
+    until(|| has(LinkEvent::Down) && has(LinkEvent::Gone)).await;
     closed.elapsed()
 }
 

@@ -106,7 +106,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             LinkEvent::Superseded if P::PEERS_ARE_HONEST && !node.has_quorum(guard, now) => {
                 node.exclude(guard, Exclusion::Superseded(peer));
             }
-            LinkEvent::Answered | LinkEvent::Removed | LinkEvent::Superseded => {}
+            LinkEvent::Answered | LinkEvent::Gone | LinkEvent::Removed | LinkEvent::Superseded => {}
         });
         // The peer may come back with less.
         if event == LinkEvent::Down {

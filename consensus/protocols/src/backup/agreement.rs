@@ -278,7 +278,7 @@ impl PrimaryBackup {
     fn advance(&mut self, out: &mut Output<Self>) {
         let (voters, now) = (&self.view.members.voters, self.now);
         let all = voters.len();
-        let patience = self.options.heartbeat;
+        let patience = self.options.heartbeat + self.suspicions.slack() / 4;
         let takes_over = matches!(self.part, Part::Backup);
         let Some(proposal) = &mut self.proposal else { return };
         match &mut proposal.stage {
@@ -324,6 +324,8 @@ impl PrimaryBackup {
         self.register.accepted = Some((ballot, next.clone()));
         self.register.lsn = out.record(Record::Accepted { ballot, next: next.clone() });
         proposal.stage = Stage::Accepting { next, accepted: BTreeSet::new() };
+        // The second phase gets its own time for slow disks.
+        self.election_due = self.election_due.max(self.now);
         proposal.resend_due = self.now + self.options.heartbeat;
         self.proposal = Some(proposal);
         self.ask(out);

@@ -165,6 +165,10 @@ impl Protocol for PrimaryBackup {
         self.waits_out_leases()
     }
 
+    fn decides_alone(&self) -> bool {
+        self.is_irreplaceable()
+    }
+
     fn may_lose_decisions(&self) -> bool {
         self.is_asynchronous()
     }

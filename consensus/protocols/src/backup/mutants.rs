@@ -79,8 +79,15 @@ impl PrimaryBackup {
         match self.view.replication {
             Replication::Sync if self.has(Mutant::AckBeforeBackup) => Some(own),
             Replication::Sync => Some(others.map_or(own, |others| others.min(own))),
-            Replication::Async => (self.has_lease() || self.has(Mutant::NoFencing)).then_some(own),
+            Replication::Async => {
+                (self.has_lease() || self.is_irreplaceable() || self.has(Mutant::NoFencing)).then_some(own)
+            }
         }
+    }
+
+    /// The asynchronous primary of two voters needs no lease: another view needs its promise, which it never gives while it leads.
+    pub(super) fn is_irreplaceable(&self) -> bool {
+        self.leads() && self.view.replication == Replication::Async && self.view.members.voters.len() <= 2
     }
 
     /// A backup confirms nothing to a primary of a view that is over.
@@ -192,6 +199,6 @@ impl PrimaryBackup {
     /// their writes.
     pub(super) fn may_read_at_once(&self) -> bool {
         let by_lease = self.options.lease_reads || self.view.replication == Replication::Async;
-        by_lease && self.has_lease() || self.has(Mutant::ReadUnfenced)
+        by_lease && self.has_lease() || self.is_irreplaceable() || self.has(Mutant::ReadUnfenced)
     }
 }

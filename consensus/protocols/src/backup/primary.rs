@@ -203,7 +203,9 @@ impl PrimaryBackup {
         for peer in leading.peers.values_mut().filter(|peer| peer.matched == last) {
             peer.moved = self.now;
         }
-        if !self.quorum_is_near() || self.disk.is_stuck(self.now, self.options.disk_stuck_after) {
+        if !(self.quorum_is_near() || self.is_irreplaceable())
+            || self.disk.is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
+        {
             return self.resign();
         }
         self.resend_snapshots();

@@ -70,10 +70,8 @@ impl PrimaryBackup {
         let members = leading.change.clone().unwrap_or_else(|| self.view.members.clone());
         let stays = |node: NodeId| match leading.peers.get(&node) {
             _ if self.suspicions.is_unreachable(node) => false,
-            Some(peer) if self.view.contains(node) => peer.is_lively(self.now, self.options.backup_timeout),
-            Some(peer) => {
-                peer.is_lively(self.now, self.options.backup_timeout) && self.may_join(leading, node)
-            }
+            Some(peer) if self.view.contains(node) => peer.is_lively(self.now, self.backup_patience()),
+            Some(peer) => peer.is_lively(self.now, self.backup_patience()) && self.may_join(leading, node),
             None => false,
         };
         let mut backups: BTreeSet<NodeId> =
@@ -99,6 +97,11 @@ impl PrimaryBackup {
         Some(View { number, primary: Some(primary), backups, members, replication, loss })
     }
 
+    /// A backup is excluded only if it is slower than a quorum.
+    fn backup_patience(&self) -> std::time::Duration {
+        self.options.backup_timeout + self.suspicions.slack()
+    }
+
     /// The successor of this primary: a replica of its view with its whole log.
     fn heir(&self, leading: &LeaderState, members: &Members) -> Option<NodeId> {
         let wanted = leading.transfer.as_ref().and_then(|transfer| transfer.to);
@@ -108,7 +111,7 @@ impl PrimaryBackup {
             members.voters.contains(node)
                 && wanted.is_none_or(|wanted| wanted == *node)
                 && peer.is_some_and(|peer| {
-                    peer.matched == last && peer.is_lively(self.now, self.options.backup_timeout)
+                    peer.matched == last && peer.is_lively(self.now, self.backup_patience())
                 })
         };
         self.view.backups.iter().copied().find(fits)

@@ -7,11 +7,12 @@
 
 use synod_core::{Batch, Index, NodeId, Output, ReadId, Refusal, Time};
 
-use super::leader::{LeaderBased, Rule};
+use super::TakesHints;
+use super::leader::Rule;
 use super::reads::{ReadOrigin, answer};
 
 /// The requests of clients at a replica of a protocol with a leader.
-pub(crate) trait Requests: LeaderBased {
+pub(crate) trait Requests: TakesHints {
     /// The message that returns a read index to a follower.
     fn telling_index(term: Self::Term, life: u64, number: u64, index: Index) -> Self::Message;
     /// The message that forwards a batch.
@@ -140,7 +141,7 @@ pub(crate) trait Requests: LeaderBased {
     fn on_timeout(&mut self, out: &mut Output<Self>) {
         if self.leads() {
             self.on_heartbeat_due(out);
-        } else if self.now() >= self.election_due() {
+        } else if self.now() >= self.campaign_due() {
             self.on_election_due(out);
         }
         self.other_timeouts(out);
@@ -152,7 +153,7 @@ pub(crate) trait Requests: LeaderBased {
     fn next_timeout(&self) -> Option<Time> {
         let own = match self.leadership() {
             Some(leadership) => Some(leadership.heartbeat_due),
-            None => self.may_ever_campaign().then_some(self.election_due()),
+            None => self.may_ever_campaign().then_some(self.campaign_due()),
         };
         [own, self.reads_deadline(), self.forward_deadline()].into_iter().flatten().min()
     }

@@ -4,8 +4,9 @@
 //! needless elections, so a hint may end it. With leases it is a promise that reads rely on, and hints are ignored.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use synod_core::{Hint, NodeId, Output, Time};
+use synod_core::{Hint, NodeId, Output, Pace, Time};
 
 use super::{LeaderBased, Rule};
 
@@ -19,9 +20,22 @@ pub(crate) struct Suspicions {
     unreachable: BTreeSet<NodeId>,
     /// The lost leader, and its term.
     leader: Option<(NodeId, u64)>,
+    pace: Pace,
+    /// The last term without an election in progress.
+    settled_term: Option<u64>,
 }
 
 impl Suspicions {
+    /// What slow disks add to a request and its answer: on each side a sync, after the one in progress.
+    pub(crate) fn slack(&self) -> Duration {
+        self.pace.quorum * 4
+    }
+
+    /// How long this replica's disk may be stuck until the others would do better without it.
+    pub(crate) fn disk_patience(&self, stuck_after: Duration) -> Duration {
+        stuck_after.saturating_add(self.pace.others.saturating_mul(2))
+    }
+
     pub(crate) fn is_unreachable(&self, peer: NodeId) -> bool {
         self.unreachable.contains(&peer)
     }
@@ -39,6 +53,7 @@ impl Suspicions {
     /// This replica follows this leader. A late message of the lost one proves nothing.
     pub(crate) fn follow(&mut self, leader: NodeId, term: u64) {
         self.leader.take_if(|lost| *lost != (leader, term));
+        self.settled_term = Some(term);
     }
 }
 
@@ -52,6 +67,14 @@ pub(crate) trait TakesHints: LeaderBased {
     fn leader_heard_at(&self) -> Option<Time>;
     /// Whether an election is in progress that another attempt would disturb.
     fn is_electing(&self) -> bool;
+
+    /// When to start an election. One that is in progress gets the time that the voters' disks need.
+    fn campaign_due(&self) -> Time {
+        let suspicions = self.suspicions();
+        let has_begun = self.leader().is_none() && suspicions.settled_term < Some(self.term_number());
+        let is_in_progress = has_begun || suspicions.has_lost_leader() || self.is_electing();
+        self.election_due() + if is_in_progress { suspicions.slack() } else { Duration::ZERO }
+    }
 
     /// Whether followers must wait out the election timeout.
     fn waits_out_leases(&self) -> bool {
@@ -73,6 +96,11 @@ pub(crate) trait TakesHints: LeaderBased {
                 if is_lost && term == self.term_number() && !self.leads() && !self.is_electing() {
                     self.on_election_due(out);
                 }
+            }
+            Hint::Pace(pace) => {
+                let term = self.term_number();
+                self.suspicions_mut().settled_term.get_or_insert(term);
+                self.suspicions_mut().pace = pace;
             }
             Hint::Paused(duration) => {
                 let excused = duration.min(timeout);
@@ -97,7 +125,9 @@ pub(crate) trait TakesHints: LeaderBased {
                 peer.presence.alive = now;
             }
         } else if self.leader().is_some_and(|(leader, _)| leader == peer)
-            && self.leader_heard_at().is_some_and(|heard| now.since(heard) < timeout * GRACE_ELECTIONS)
+            && self
+                .leader_heard_at()
+                .is_some_and(|heard| now.since(heard) < timeout * GRACE_ELECTIONS + self.suspicions().slack())
         {
             self.set_election_due(self.election_due().max(now + timeout));
         }

@@ -41,6 +41,7 @@ pub(crate) trait LeaderBased: Compacting {
     fn follows(&self) -> bool;
     fn election_due(&self) -> Time;
     fn set_election_due(&mut self, due: Time);
+    fn suspicions(&self) -> &Suspicions;
     fn suspicions_mut(&mut self) -> &mut Suspicions;
     fn timing(&self) -> Timing;
     /// Whether a record is durable.
@@ -143,7 +144,7 @@ pub(crate) trait LeaderBased: Compacting {
     /// Whether a quorum was heard from within the last election timeout.
     fn quorum_is_near(&self) -> bool {
         let Some(leadership) = self.leadership() else { return false };
-        let grace = self.timing().election_timeout * GRACE_ELECTIONS;
+        let grace = self.timing().election_timeout * GRACE_ELECTIONS + self.suspicions().slack();
         let last_sign = |Presence { heard, alive, .. }: &Presence| (*alive).clamp(*heard, *heard + grace);
         let heard = |node| leadership.peers.get(&node).map_or(self.now(), |peer| last_sign(&peer.presence));
         let contact: Option<Time> = quorum::joint_reached(self.configuration(), heard);
@@ -307,6 +308,10 @@ macro_rules! leader_based {
 
         fn set_election_due(&mut self, due: Time) {
             self.election_due = due;
+        }
+
+        fn suspicions(&self) -> &$crate::flow::Suspicions {
+            &self.suspicions
         }
 
         fn suspicions_mut(&mut self) -> &mut $crate::flow::Suspicions {

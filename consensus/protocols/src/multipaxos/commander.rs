@@ -275,12 +275,12 @@ impl MultiPaxos {
             return;
         }
         leading.heartbeat_due = now + self.options.heartbeat;
-        let patience = self.options.election_timeout * 2;
+        let patience = self.options.election_timeout * 2 + self.suspicions.slack();
         let helpless = leading.unprepared.is_some_and(|since| now.since(since) >= patience);
         if helpless || !self.quorum_is_near() {
             return self.step_down(out);
         }
-        if self.disk.is_stuck(now, self.options.disk_stuck_after) {
+        if self.disk.is_stuck(now, self.suspicions.disk_patience(self.options.disk_stuck_after)) {
             self.invite_heir(out);
             return self.step_down(out);
         }

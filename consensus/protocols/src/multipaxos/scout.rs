@@ -291,7 +291,7 @@ impl MultiPaxos {
 
     fn may_campaign(&self) -> bool {
         self.may_ever_campaign()
-            && !self.disk.is_stuck(self.now, self.options.disk_stuck_after)
+            && !self.disk.is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
             && self.next_ballot().round < NUMBER_MAX
     }
 

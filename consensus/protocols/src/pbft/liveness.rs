@@ -48,7 +48,7 @@ impl Pbft {
             self.heartbeat_due = self.now + self.options.heartbeat;
             self.heartbeat(out);
         }
-        if self.view_due.is_some_and(|due| due <= self.now) {
+        if self.view_due.is_some_and(|due| due + self.slack <= self.now) {
             if self.hears_a_quorum() {
                 self.leave_for(self.view.next(), out);
             } else {
@@ -66,6 +66,8 @@ impl Pbft {
             {
                 self.leave_for(self.view.next(), out);
             }
+            // Each of the three phases waits for a sync, after the one in progress. Liars cannot slow the fastest quorum.
+            Hint::Pace(pace) => self.slack = pace.quorum * 8,
             Hint::Paused(duration) => {
                 self.view_due = self.view_due.map(|due| due + duration.min(self.patience))
             }

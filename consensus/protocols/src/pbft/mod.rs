@@ -151,6 +151,8 @@ pub struct Pbft {
     view_due: Option<Time>,
     /// The present timeout.
     patience: Duration,
+    /// What slow disks add to it.
+    slack: Duration,
     heartbeat_due: Time,
 }
 
@@ -212,7 +214,7 @@ Input::Timeout => self.on_timeout(out),
     }
 
     fn deadline(&self) -> Option<Time> {
-        let due = self.view_due.map_or(self.heartbeat_due, |due| due.min(self.heartbeat_due));
+        let due = self.view_due.map_or(self.heartbeat_due, |due| (due + self.slack).min(self.heartbeat_due));
         self.is_member().then_some(due)
     }
 

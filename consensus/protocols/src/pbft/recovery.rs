@@ -68,6 +68,7 @@ impl Pbft {
             own: LocalRequests::default(),
             catch_up: CatchUp::default(),
             view_due: None,
+            slack: std::time::Duration::ZERO,
             patience: config.options.view_timeout,
             heartbeat_due: now + config.options.heartbeat,
             options: config.options.clone(),

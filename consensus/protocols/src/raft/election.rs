@@ -85,6 +85,10 @@ impl Raft {
         let up_to_date = self.is_up_to_date(last);
         if term > self.term {
             self.enter(term, up_to_date.then_some(from), out);
+            // The lost leader's last entries have arrived since the pre-vote. Hints for its term no longer start an election.
+            if !up_to_date && self.suspicions.has_lost_leader() && !self.has(Mutant::LongerLogWaits) {
+                self.campaign_soon();
+            }
         } else if self.voted_for.is_none() && self.leader.is_none() && up_to_date {
             self.record_vote(Some(from), out);
         }
@@ -140,8 +144,7 @@ impl Raft {
         let (Part::PreCandidate(tally) | Part::Candidate(tally)) = &self.part else { return };
         let outcome = quorum::joint_vote(self.members(), |node| tally.get(&node).copied());
         if matches!(self.part, Part::Candidate(_)) && self.is_split_after_hint(tally) {
-            let heartbeat = self.options.heartbeat;
-            self.election_due = self.election_due.min(self.now + self.rng.span(heartbeat / 10, heartbeat));
+            self.campaign_soon();
         }
         match (outcome, &self.part) {
             (Outcome::Pending, _) => {}
@@ -150,6 +153,13 @@ impl Raft {
             (Outcome::Won, Part::PreCandidate(_)) => self.campaign(Purpose::Election, out),
             (Outcome::Won, _) => self.become_leader(out),
         }
+    }
+
+    /// The present election has failed, so there is nothing to wait for, however slow the disks are.
+    fn campaign_soon(&mut self) {
+        let heartbeat = self.options.heartbeat;
+        let soon = self.now + self.rng.span(heartbeat / 10, heartbeat);
+        self.election_due = self.election_due.min(soon - self.suspicions.slack());
     }
 
     /// Whether an election that a hint has started cannot be won with the reachable voters. It is then repeated soon.
@@ -262,7 +272,7 @@ impl Raft {
 
     fn may_campaign(&self) -> bool {
         self.may_ever_campaign()
-            && !self.disk.is_stuck(self.now, self.options.disk_stuck_after)
+            && !self.disk.is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
             && self.term.0 < NUMBER_MAX
     }
 

@@ -26,7 +26,7 @@
 //! Choices that the paper leaves open:
 //!
 //! - *The disk is a member of the quorum.* A leader sends its entries before they are on its own disk, and
-//!   counts itself when they are (thesis 10.2.1). A leader whose disk is stuck steps down.
+//!   counts itself when they are (thesis 10.2.1). A leader whose disk is stuck steps down, if the others are faster.
 //! - *Proposals* of a follower are forwarded to its leader, and again after a timeout; duplicates are dropped.
 //!   The log decides their outcome: the batch is delivered, or an entry of a later term is, and then it is
 //!   refused (`crate::flow`). Without a known leader it is refused at once.

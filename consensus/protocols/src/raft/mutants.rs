@@ -54,6 +54,8 @@ synod_core::mutants! {
     CountsOldWrites,
     /// A follower that suspects its leader votes at once, although the leader may still serve reads by its lease.
     HintEndsLease,
+    /// After a leader's death, a voter with a longer log than the candidate waits for its election timeout.
+    LongerLogWaits,
     /// Does not deduplicate forwarded batches.
     ForwardTwice,
 }

@@ -97,7 +97,7 @@ impl Raft {
         if self.options.check_quorum && !self.has_quorum() {
             return self.step_down();
         }
-        if self.disk.is_stuck(self.now, self.options.disk_stuck_after) {
+        if self.disk.is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after)) {
             self.invite_heir(out);
             return self.step_down();
         }

@@ -28,6 +28,8 @@ pub(crate) struct Connection {
     silent_pings: u32,
     /// The incarnation of the receiver that got the greeting.
     receiver_life: u64,
+    /// Whether this is the first attempt after the connection has closed.
+    was_up: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,12 +102,25 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Begins a new attempt after `pause`; without one, the connection stays down until its peer starts.
     fn redial(&mut self, from: NodeId, to: NodeId, pause: Option<Duration>) {
         self.attempts += 1;
-        let down =
-            Connection { state: State::Down, attempt: self.attempts, silent_pings: 0, receiver_life: 0 };
+        let down = Connection {
+            state: State::Down,
+            attempt: self.attempts,
+            silent_pings: 0,
+            receiver_life: 0,
+            was_up: false,
+        };
         let Some(running) = &mut self.node(from).running else { return };
         running.connections.insert(to, down);
         if let Some(pause) = pause {
             self.schedule(from, to, pause, Stage::Dial);
+        }
+    }
+
+    fn fail_attempt(&mut self, from: NodeId, to: NodeId, pause: Option<Duration>) {
+        let was_up = self.connection(from, to).is_some_and(|connection| connection.was_up);
+        self.redial(from, to, pause);
+        if was_up && self.paused(from).is_none() {
+            self.with(from, |member, now| member.link(now, to, LinkEvent::Gone));
         }
     }
 
@@ -201,14 +216,15 @@ impl<F: Family, S: Subject> World<F, S> {
         match what {
             Stage::Closed => {
                 self.redial(from, to, Some(Duration::ZERO));
+                self.connection(from, to).into_iter().for_each(|connection| connection.was_up = true);
                 self.with(from, |member, now| member.link(now, to, LinkEvent::Down));
             }
             Stage::FalseHint { is_up } => {
-                let event = if is_up { LinkEvent::Up(self.node(to).level) } else { LinkEvent::Down };
+                let event = if is_up { LinkEvent::Up(self.node(to).level) } else { LinkEvent::Gone };
                 self.with(from, |member, now| member.link(now, to, event));
             }
-            _ if self.node(to).running.is_none() => self.redial(from, to, None),
-            _ if self.is_parted(from, to) => self.redial(from, to, backoff),
+            _ if self.node(to).running.is_none() => self.fail_attempt(from, to, None),
+            _ if self.is_parted(from, to) => self.fail_attempt(from, to, backoff),
             Stage::Dial => {
                 self.connection(from, to)
                     .into_iter()
@@ -224,7 +240,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 self.recorder.note(self.now, Some(to), || {
                     TraceKind::Note(format!("refuses a connection: {rejection}"))
                 });
-                self.redial(from, to, backoff);
+                self.fail_attempt(from, to, backoff);
                 if let Some(event) = LinkEvent::of_refusal(from, rejection.to_string().as_bytes()) {
                     self.with(from, |member, now| member.link(now, to, event));
                 }

@@ -34,6 +34,7 @@ mod requests;
 mod sending;
 
 mod showing;
+mod slow_trials;
 mod space_trials;
 mod stills;
 mod storage;

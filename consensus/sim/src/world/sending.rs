@@ -65,6 +65,7 @@ impl Kinds {
             Envelope::Service(_) => kind.write_str("Service"),
             Envelope::Request(..) => kind.write_str("Request"),
             Envelope::Reply(..) => kind.write_str("Response"),
+            Envelope::Lease(_) => kind.write_str("Lease"),
             Envelope::Claim(_) => kind.write_str("Claim"),
             Envelope::Beat(_) => kind.write_str("Beat"),
         };

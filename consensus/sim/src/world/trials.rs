@@ -36,6 +36,7 @@ impl<F: Family, S: Subject> World<F, S> {
         if self.plan.detection != Detection::Adaptive && self.plan.preferred.is_empty() {
             self.pause_the_leader();
         }
+        self.run_slow_trial();
         if self.plan.faults.has(FaultKind::Bandwidth) && F::Protocol::losses_max(voters.len()) > 0 {
             self.catch_up_under_load();
         }

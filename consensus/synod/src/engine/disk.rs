@@ -246,7 +246,7 @@ impl<F, W> LogKeeper<F, W> {
                 }
                 Woken::Work | Woken::Idle => worker.queue(&mut jobs),
             }
-            patience = Some(IDLE);
+            let mut has_room = true;
             while !worker.is_idle() {
                 self.started = Instant::now();
                 match worker.start(self)? {
@@ -258,11 +258,13 @@ impl<F, W> LogKeeper<F, W> {
                     Step::NoRoom if queue.is_closed() => return Ok(()),
                     Step::NoRoom => {
                         std::thread::sleep(ROOM_RETRY);
-                        patience = Some(Duration::ZERO);
+                        has_room = false;
                         break;
                     }
                 }
             }
+            // A mark takes a sync, for which the next write may have to wait.
+            patience = Some(if has_room { IDLE.max(self.last_syncs[2] * 10) } else { Duration::ZERO });
         }
     }
 

@@ -134,6 +134,12 @@ impl LeaseKeeper for Store {
         self.lessor.assume_renewed(now);
     }
 
+    fn note_renewed(&mut self, id: i64, now: Time) {
+        if let Some(lease) = self.leases.get(id) {
+            self.lessor.note_renewed(id, lease, now);
+        }
+    }
+
     fn renew(&mut self, lease: i64, now: Time) -> Option<Renewal> {
         self.lessor.renew(lease, now)
     }

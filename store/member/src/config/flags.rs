@@ -70,6 +70,8 @@ const HONOURED: &[Flag] = honoured! {
     "value-cache-bytes" = "",
     /// Synod: how fast the scrub reads this member's files to find damage; 0 turns it off [default: 8 MiB]
     "scrub-bytes-per-second" = "",
+    /// Synod: the pause between two passes of the scrub
+    "scrub-interval" = "12h",
     /// Maximum number of operations in a transaction
     "max-txn-ops" = "128",
     /// Maximum size of a request, in bytes

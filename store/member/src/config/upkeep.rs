@@ -26,6 +26,8 @@ pub struct Upkeep {
     pub cache_bytes: usize,
     /// The rate of the scrub; zero for none.
     pub scrub_bytes_per_second: u64,
+    /// The pause between its passes.
+    pub scrub_interval: Duration,
     /// Automatic compaction.
     pub compaction: AutoCompaction,
     /// When members compare their data.
@@ -88,6 +90,7 @@ impl Upkeep {
             quota_bytes,
             cache_bytes,
             scrub_bytes_per_second,
+            scrub_interval: values::duration("scrub-interval", values.get("scrub-interval"))?,
             compaction: auto_compaction(values)?,
             corruption,
         })

@@ -18,8 +18,10 @@ use synod_wal::Scrubber;
 use super::Handle;
 use super::shared::Shared;
 
-/// The pause between two passes.
-const PAUSE: Duration = Duration::from_secs(10);
+/// The pause before a pass that need not wait for `--scrub-interval`.
+const SHORT_PAUSE: Duration = Duration::from_secs(10);
+/// Bytes that such passes may read after a start, when a wrong disk or a bad copy is most likely to show.
+const EARLY_BYTES_MAX: u64 = 64 << 20;
 /// What the first pass reads without a pause, so that a small store is checked by the time that it serves clients.
 const HEAD_START_BYTES: u64 = 128 << 20;
 /// Shorter waits are added up, and longer ones split.
@@ -45,7 +47,7 @@ impl RateLimiter {
 }
 
 /// Scrubs at this rate until the member stops.
-pub(crate) async fn run(node: Handle, log: Scrubber, bytes_per_second: u64) {
+pub(crate) async fn run(node: Handle, log: Scrubber, bytes_per_second: u64, interval: Duration) {
     let wanted = Arc::new(());
     let bytes_per_step = bytes_per_second.div_ceil(1000 / SLEEP_STEP.as_millis() as u64);
     let mut credit = HEAD_START_BYTES;
@@ -63,7 +65,10 @@ pub(crate) async fn run(node: Handle, log: Scrubber, bytes_per_second: u64) {
         let (theirs, log) = (node.clone(), log.clone());
         // The panic hook reports a failure.
         let _ = run_long(move || pass(&theirs, &log, pace)).await;
-        tokio::time::sleep(PAUSE).await;
+        let findings = &node.0.findings;
+        // Only a pass shows that a damaged log was replaced.
+        let is_soon = findings.is_log_damaged.load(Relaxed) || findings.bytes.load(Relaxed) < EARLY_BYTES_MAX;
+        tokio::time::sleep(if is_soon { SHORT_PAUSE.min(interval) } else { interval }.max(SLEEP_STEP)).await;
     }
 }
 

@@ -1,13 +1,19 @@
 //! Leases: the leader alone keeps their time, renews them, and proposes the end of those that expire.
 //!
-//! A renewal is acknowledged once the log has it, so that the next leader knows how long each lease has left. All
-//! renewals before a flush share one command.
+//! The next leader must know how long each lease has left, so renewals are [shared](sharing) with a quorum. They go through
+//! the log under PBFT, while a member is of an older release, and for a long lease whose remaining time is in the log.
+//! All renewals before a flush share one notice or command.
+
+mod notice;
+mod sharing;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_core::{Described, LeaseKeeper, Level, Managed as _, NodeId, Time};
 
+pub(crate) use self::notice::LeaseMessage;
+use self::sharing::Sharing;
 use crate::changes::Origin;
 use crate::mutants::Mutant;
 use crate::waiters::{Reader, Writer};
@@ -27,6 +33,9 @@ pub(crate) struct LeaseState {
     revoke_at: Time,
     /// Renewals for the next command: who asked, and for which lease.
     waiting: Vec<(Origin, i64)>,
+    /// The same for the next notice.
+    unshared: Vec<(Origin, i64)>,
+    sharing: Sharing,
     /// Those of each command in flight, with the term in which it was proposed.
     proposed: BTreeMap<u64, (u64, Vec<(Origin, i64)>)>,
     /// The last term with a known leader, and the last time at which it was known.
@@ -69,12 +78,16 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if !leads || is_promoted == Some(true) {
             self.seen.inherited = leads.then_some(self.seen.last);
         }
+        if is_promoted == Some(true) {
+            self.begin_survey(now, last_term);
+        }
     }
 
     /// Whether this new leader has yet to apply what its predecessor proposed, which may grant or revoke a lease.
     pub(crate) fn awaits_inheritance(&mut self) -> bool {
         // Under PBFT the log may end with positions that are never decided. A barrier ends the wait then.
         self.seen.inherited.is_some_and(|end| self.replica.applied().0 < end) && self.confirm_inheritance()
+            || self.leasing.sharing.is_surveying()
     }
 
     /// Starts a barrier, unless one has shown that this leader has applied all decisions of earlier ones.
@@ -94,7 +107,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             && !Mutant::RenewsWithoutLog.is_on();
         if is_logged {
             self.is_flush_due = true;
-            return self.leasing.waiting.push((origin, lease));
+            let is_shared = self.shares_renewals() && !renewal.has_checkpoint;
+            let queue = if is_shared { &mut self.leasing.unshared } else { &mut self.leasing.waiting };
+            return queue.push((origin, lease));
         }
         if renewal.has_checkpoint
             && let Some(payload) = self.with_leases(|leases| leases.renewal_command(&[lease]))
@@ -104,7 +119,16 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.respond(origin, renewed(renewal.ttl));
     }
 
-    pub(crate) fn propose_renewals(&mut self, now: Time) {
+    pub(crate) fn flush_renewals(&mut self, now: Time) {
+        for renewals in std::mem::take(&mut self.leasing.unshared).chunks(RENEWALS_PER_COMMAND) {
+            match self.leads() && !self.leasing.sharing.is_surveying() {
+                true => self.notify(now, renewals.to_vec()),
+                false => {
+                    renewals.iter().for_each(|(origin, _)| self.respond(*origin, MemberReply::NotLeader))
+                }
+            }
+        }
+        self.settle_notices(now);
         for renewals in std::mem::take(&mut self.leasing.waiting).chunks(RENEWALS_PER_COMMAND) {
             let ids: Vec<i64> = renewals.iter().map(|(_, lease)| *lease).collect();
             let Some(payload) = self.with_leases(|leases| leases.renewal_command(&ids)) else { return };
@@ -113,9 +137,20 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    /// Only the leader that proposed the renewals may confirm them: another may be revoking the leases.
     pub(crate) fn on_renewals(&mut self, now: Time, number: u64, outcome: Result<(), Failure>) {
-        let Some((term, renewals)) = self.leasing.proposed.remove(&number) else { return };
+        if let Some((term, renewals)) = self.leasing.proposed.remove(&number) {
+            self.answer_renewals(now, term, renewals, outcome);
+        }
+    }
+
+    /// Only the leader that made the renewals may confirm them: another may be revoking the leases.
+    fn answer_renewals(
+        &mut self,
+        now: Time,
+        term: u64,
+        renewals: Vec<(Origin, i64)>,
+        outcome: Result<(), Failure>,
+    ) {
         let is_confirmed = outcome.is_ok() && self.leads() && self.seen.status.term == term;
         for (origin, lease) in renewals {
             let reply = match self.lease_time(now, lease) {
@@ -140,7 +175,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             return;
         }
         // The inherited log may hold renewals, and a slow read holds new ones back.
-        if self.confirm_inheritance() || self.replica.read_wait(now) > self.settings.heartbeat {
+        if self.confirm_inheritance()
+            || self.leasing.sharing.is_surveying()
+            || self.replica.read_wait(now) > self.settings.heartbeat
+        {
             self.leasing.revoke_at = now + self.settings.heartbeat;
             return;
         }

@@ -1,0 +1,40 @@
+//! The messages by which members [share lease renewals](super::sharing).
+
+use synod_core::{NodeId, wire_enum, wire_struct};
+
+/// A place in the stream of all leaders' notices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NoticeId {
+    pub(super) term: u64,
+    /// Under Multi-Paxos, two leaders may follow each other in one term.
+    pub(super) leader: NodeId,
+    pub(super) number: u64,
+}
+
+/// A message about renewals; only for peers of [`Level::RENEWALS`](synod_core::Level::RENEWALS).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LeaseMessage {
+    /// The leader has renewed these leases since the previous notice.
+    Notice {
+        /// This notice.
+        id: NoticeId,
+        /// The one before it, unless the leader may lack earlier renewals.
+        previous: Option<NoticeId>,
+        /// The IDs of the leases.
+        leases: Vec<u64>,
+    },
+    /// The sender's bounds cover all renewals up to this notice.
+    Noted(NoticeId),
+    /// The new leader of this term asks for the receiver's last notice.
+    Ask(u64),
+    /// The answer.
+    Last {
+        /// The term of the question.
+        term: u64,
+        /// `None` if the sender may have forgotten a notice.
+        last: Option<NoticeId>,
+    },
+}
+
+wire_struct!(NoticeId { term, leader, number });
+wire_enum!(LeaseMessage { 0 Notice { id, previous, leases }, 1 Noted(id), 2 Ask(term), 3 Last { term, last } });

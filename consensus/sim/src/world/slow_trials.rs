@@ -1,0 +1,138 @@
+//! Trials of a cluster that has recovered: it keeps working while its disks or links are slow for a long time, a reset
+//! connection costs no election, and on a healthy cluster a killed leader is replaced without an election timeout.
+
+use std::time::Duration;
+
+use synod_core::{Described as _, Level, NodeId, Protocol as _, Time};
+use synod_node::Detection;
+
+use super::{LIVENESS_ELECTIONS_MAX, World};
+use crate::family::Family;
+use crate::faults::FaultKind;
+use crate::subject::Subject;
+use crate::trace::TraceKind;
+
+impl<F: Family, S: Subject> World<F, S> {
+    pub(super) fn run_slow_trial(&mut self) {
+        let kinds = [FaultKind::SlowDisk, FaultKind::Delay, FaultKind::Reset, FaultKind::Kill];
+        let kind = kinds[self.rng.below(kinds.len() as u64) as usize];
+        let is_plain = self.plan.detection != Detection::Off
+            && self.plan.liars.is_empty()
+            && self.plan.preferred.is_empty()
+            && !self.plan.changes_members()
+            && !self.plan.faults.has(FaultKind::Bandwidth)
+            && self.nodes.iter().all(|node| node.level == Level::CURRENT && node.running.is_some());
+        if !is_plain || !self.plan.faults.has(kind) || self.violation.is_some() {
+            return;
+        }
+        let timeout = F::timing(&self.plan.options).map_or(self.plan.election, |(_, timeout)| timeout);
+        match kind {
+            FaultKind::SlowDisk => self.slow_down_disks(timeout),
+            FaultKind::Delay => self.slow_down_links(timeout),
+            FaultKind::Reset => _ = self.reset_the_leader(timeout),
+            _ => _ = self.kill_a_busy_leader(timeout),
+        }
+    }
+
+    fn slow_down_disks(&mut self, timeout: Duration) {
+        let sync = self.rng.span(timeout / 10, timeout * 5);
+        self.recorder
+            .note(self.now, None, || TraceKind::Fault(format!("syncs take up to {sync:?} from now on")));
+        let is_even = self.rng.chance(0.5);
+        for node in &mut self.nodes {
+            node.slow = if is_even { sync } else { self.rng.span(Duration::ZERO, sync) };
+            node.slow_until = Time(u64::MAX);
+        }
+        self.expect_progress(sync, "slow disks are not dead");
+        self.nodes.iter_mut().for_each(|node| node.slow_until = Time::ZERO);
+        self.run_for(sync * 2);
+    }
+
+    fn slow_down_links(&mut self, timeout: Duration) {
+        let delay = self.rng.span(timeout / 10, timeout);
+        self.recorder
+            .note(self.now, None, || TraceKind::Fault(format!("packets take {delay:?} from now on")));
+        self.network.rates.delay_min = delay;
+        self.expect_progress(delay * 2, "slow links are not dead");
+        self.network.rates = self.plan.calm;
+        self.run_for(delay * 2);
+    }
+
+    /// Checks that writes are committed, also after the leader's death, if each step takes this long.
+    fn expect_progress(&mut self, step: Duration, property: &'static str) {
+        let mut voters = self.voters();
+        if !self.commits(voters[0], step) {
+            return self.broken((property, format!("nothing is committed with steps of {step:?}")));
+        }
+        let Some(leader) = self.leader().filter(|it| self.may_lose(*it)) else { return };
+        voters.retain(|id| *id != leader);
+        self.crash(leader, None, Duration::ZERO);
+        if !self.commits(voters[0], step) {
+            self.broken((
+                property,
+                format!("nothing is committed after the death of {leader:?}, with steps of {step:?}"),
+            ));
+        }
+        self.bring_up(leader);
+    }
+
+    fn may_lose(&self, id: NodeId) -> bool {
+        let running = self.nodes[id.0 as usize - 1].running.as_ref();
+        F::Protocol::losses_max(self.voters().len()) > 0
+            && running.is_some_and(|running| F::copies_on_majority(running.replica().protocol()))
+    }
+
+    fn commits(&mut self, at: NodeId, step: Duration) -> bool {
+        let before = self.ledger.len() as u64;
+        (0..LIVENESS_ELECTIONS_MAX).any(|_| {
+            self.submit(at);
+            self.run_for(self.plan.answer + step);
+            self.stands_behind(at) > Some(before + 3) || self.violation.is_some()
+        })
+    }
+
+    /// The leader, once all members have had time to know it.
+    fn steady_leader(&mut self, timeout: Duration) -> Option<NodeId> {
+        let leader = self.leader()?;
+        self.run_for(timeout * 2);
+        let is_idle =
+            self.nodes.iter().all(|node| node.running.as_ref().is_some_and(|it| it.storage.is_idle()));
+        (self.leader() == Some(leader) && is_idle && F::timing(&self.plan.options).is_some())
+            .then_some(leader)
+    }
+
+    fn reset_the_leader(&mut self, timeout: Duration) -> Option<()> {
+        let leader = self.steady_leader(timeout).filter(|_| !self.plan.faults.has(FaultKind::MissingHint))?;
+        self.recorder.note(self.now, Some(leader), || {
+            TraceKind::Fault("a proxy resets the connections to it".to_owned())
+        });
+        self.close_all_to(leader);
+        self.run_for(timeout / 2);
+        if self.leader() != Some(leader) {
+            self.broken(("a reset costs no election", format!("{leader:?} is deposed")));
+        }
+        Some(())
+    }
+
+    fn kill_a_busy_leader(&mut self, timeout: Duration) -> Option<()> {
+        let leader = self.steady_leader(timeout).filter(|it| self.may_lose(*it))?;
+        let uses_leases = self.node(leader).running.as_ref()?.replica().protocol().uses_leases();
+        let (heartbeat, _) = F::timing(&self.plan.options)?;
+        let has_margin = self.plan.disk.1 * 50 < timeout && heartbeat * 10 <= timeout;
+        (has_margin && !uses_leases && !self.plan.faults.has(FaultKind::MissingHint)).then_some(())?;
+        // Its last entries arrive after the end of its connections, as they do when a receiver is busy.
+        self.network.rates.delay_step = heartbeat / 4;
+        (0..3).for_each(|_| self.submit(leader));
+        self.network.rates = self.plan.calm;
+        self.crash(leader, None, timeout);
+        self.run_for(timeout * 4 / 5);
+        if self.leader().is_none() {
+            self.broken((
+                "failover is fast",
+                format!("no leader {:?} after {leader:?} was killed", timeout * 4 / 5),
+            ));
+        }
+        self.run_for(timeout);
+        Some(())
+    }
+}
