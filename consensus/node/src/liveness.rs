@@ -214,6 +214,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Judges the peers and the leader, and acts on the result.
     pub(crate) fn check_peers(&mut self, now: Time) {
+        if P::COORDINATOR == Coordinator::Majority {
+            return self.judge_own_pace(now);
+        }
         if self.liveness_deadline().is_none_or(|due| due > now) {
             return;
         }
@@ -386,6 +389,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 heartbeat / 2 + self.pace.told.quorum * 2
             }
             Some(_) => Duration::ZERO,
+            // It is a candidate, whose requests leave once its own vote is on its disk.
+            None if self.beat_of(now, id).is_some_and(|beat| beat.term > term) => {
+                heartbeat / 2 + self.pace.told.quorum * 2
+            }
             None => heartbeat / 10,
         };
         let wait: Duration = self.roster.latest().voters.iter().copied().map(wait_for).sum();

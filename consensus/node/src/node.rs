@@ -367,9 +367,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             "a member proposes only commands of its present run: {id:?}"
         );
         self.outside.host.report(Report::Proposed(&command));
-        // A command that is held back can be retried anywhere; one that was sent to a lost leader cannot.
+        // A command that is held back can be retried anywhere; one that was sent to a lost leader cannot. Under PBFT it
+        // goes to all members, and only that makes them follow this one into the next view.
         if self.liveness.is_isolated
-            || self.liveness.suspects_leader && self.seen.status.coordinator.is_none()
+            || P::PEERS_ARE_HONEST && self.liveness.suspects_leader && self.seen.status.coordinator.is_none()
         {
             World::<P, M>::refuse(&mut self.outside, id, Refusal::NoLeader);
         } else if let Err(reason) = self.replica.submit(command) {

@@ -47,6 +47,20 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         Some(if delay < self.settings.heartbeat / 2 { Duration::ZERO } else { delay })
     }
 
+    /// Without a leader there are no beats, so this member's disk stands for all.
+    pub(crate) fn judge_own_pace(&mut self, now: Time) {
+        let delay = self.liveness.sync_time.max(self.seen.disk_wait(now));
+        let is_slow = delay >= self.settings.heartbeat / 2 && !Mutant::ElectionsIgnoreSlowness.is_on();
+        let quorum = if is_slow {
+            delay.min(self.settings.election_timeout * DELAY_ELECTIONS_MAX)
+        } else {
+            Duration::ZERO
+        };
+        if std::mem::replace(&mut self.pace.told.quorum, quorum) != quorum {
+            self.replica.hint(now, Hint::Pace(self.pace.told));
+        }
+    }
+
     pub(crate) fn judge_pace(&mut self, now: Time) {
         let (me, timeout) = (self.id(), self.settings.election_timeout);
         let quorum = self.quorum_delay(now, |_| true);

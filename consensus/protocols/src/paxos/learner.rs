@@ -268,7 +268,7 @@ impl Paxos {
         let rng = &mut self.rng;
         let mut next = || now + if jitter { rng.span(patience, patience * 2) } else { patience };
         let due = *self.learning.stalled_at.get_or_insert_with(&mut next);
-        if due <= now {
+        if due + self.slack <= now {
             self.learning.stalled_at = Some(next());
             self.learning.stalls += 1;
             self.take_up(out);
@@ -319,12 +319,12 @@ impl Paxos {
     }
 
     fn read_patience(&self) -> std::time::Duration {
-        self.options.patience * 10
+        self.options.patience * 10 + self.slack
     }
 
     /// When the next periodic work is due.
     pub(super) fn learning_deadline(&self) -> Time {
-        let stalled = self.learning.stalled_at.unwrap_or(self.learning.gossip_due);
+        let stalled = self.learning.stalled_at.map_or(self.learning.gossip_due, |due| due + self.slack);
         self.learning.gossip_due.min(stalled)
     }
 }

@@ -84,6 +84,8 @@ pub struct Paxos {
     now: Time,
     life: Life,
     durable: Lsn,
+    /// How long another proposer needs for a slot because of slow disks.
+    slack: std::time::Duration,
     /// The highest round that this replica has started, for operators.
     top_round: u64,
 
@@ -160,8 +162,13 @@ impl Paxos {
         }
     }
 
-    /// Without a leader there is nobody to replace.
-    fn on_hint(&mut self, _: synod_core::Hint, _: &mut Output<Self>) {}
+    /// Without a leader there is nobody to replace, so only the pace matters.
+    fn on_hint(&mut self, hint: synod_core::Hint, _: &mut Output<Self>) {
+        if let synod_core::Hint::Pace(pace) = hint {
+            // Each of the two phases waits for a sync, after the one in progress.
+            self.slack = pace.quorum * 5;
+        }
+    }
 
     fn on_message(&mut self, from: NodeId, message: Message, out: &mut Output<Self>) {
         if from == self.id || from == NodeId(0) || message.largest() > NUMBER_MAX {

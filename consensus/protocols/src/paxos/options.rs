@@ -18,7 +18,7 @@ options! {
         /// The longest first wait of a preempted proposer that has proposed a value, before it tries a higher
         /// ballot; doubles each further time.
         backoff_min: Duration = Duration::from_millis(5),
-        /// The longest wait.
+        /// The longest wait, unless disks or links are slow.
         backoff_max: Duration = Duration::from_millis(500),
         /// Whether waits are random. Without, a preempted proposer tries again at once: two of them can duel
         /// for ever (Paxos Made Simple, 2.4), which this option demonstrates.

@@ -26,6 +26,11 @@ use synod_core::{Batch, Command, Index, NodeId, Output, ReadId, Time, batch_byte
 use super::message::{Ballot, Message, NUMBER_MAX, Proposal, Value};
 use super::{ALPHA, Paxos};
 
+/// After this many lost ballots in one slot, the wait grows beyond `backoff_max`.
+const USUAL_LOSSES: u32 = 6;
+/// How often it may double then.
+const GROWTH_DOUBLINGS_MAX: u32 = 7;
+
 /// This replica's attempt to decide a slot.
 pub(super) struct Attempt {
     /// The proposal number, from this incarnation.
@@ -351,7 +356,9 @@ impl Paxos {
         }
         attempt.losses += 1;
         let longest = self.options.backoff_min * 2u32.saturating_pow(attempt.losses.min(16));
-        let longest = longest.min(self.options.backoff_max);
+        // A duel that lasts shows that no round fits into the wait: the links are slow.
+        let growth = 1 << attempt.losses.saturating_sub(USUAL_LOSSES).min(GROWTH_DOUBLINGS_MAX);
+        let longest = longest.min(self.options.backoff_max) * growth + self.slack * 2;
         let wait = if self.options.jitter { self.rng.span(longest / 8, longest) } else { Duration::ZERO };
         attempt.phase = Phase::Waiting { until: self.now + wait };
         self.queue.reads.append(&mut attempt.reads);

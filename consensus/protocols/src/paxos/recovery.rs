@@ -101,6 +101,7 @@ impl Paxos {
             now,
             life,
             durable: Lsn::ZERO,
+            slack: std::time::Duration::ZERO,
             top_round: 0,
             decided: found.slots.base(),
             delivered: state,

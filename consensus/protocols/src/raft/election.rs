@@ -155,10 +155,11 @@ impl Raft {
         }
     }
 
-    /// The present election has failed, so there is nothing to wait for, however slow the disks are.
+    /// The present election has failed, so its slow votes need not be waited for.
     fn campaign_soon(&mut self) {
         let heartbeat = self.options.heartbeat;
-        let soon = self.now + self.rng.span(heartbeat / 10, heartbeat);
+        // On slow links the rivals must be further apart.
+        let soon = self.now + self.rng.span(heartbeat / 10, heartbeat + self.suspicions.slack() / 2);
         self.election_due = self.election_due.min(soon - self.suspicions.slack());
     }
 

@@ -37,13 +37,14 @@ impl<F: Family, S: Subject> World<F, S> {
             if !expects_nothing {
                 crate::machine::Auditable::tend_volume(&mut running.member.machine_mut().inner);
             }
-            let is_removed = match running.member.flush(own) {
+            let outcome = running.member.flush(own);
+            running.member.host_mut().run_writes.drain(..).for_each(|write| write.apply_or_log(&node.disk));
+            let is_removed = match outcome {
                 Ok(()) => false,
                 Err(Stop::Removed) => true,
                 Err(Stop::Halted(halt)) => return self.halted(id, &halt),
                 Err(stop) => return self.stop_for_directory(id, &stop),
             };
-            running.member.host_mut().run_writes.drain(..).for_each(|write| write.apply_or_log(&node.disk));
             // The state machine may have written files of its own.
             if node.disk.died_at().is_some() {
                 return self.disk_failed_with(id, "the power is off");

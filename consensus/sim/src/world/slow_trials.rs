@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Described as _, Level, NodeId, Protocol as _, Time};
+use synod_core::{Coordinator, Described as _, Level, NodeId, Protocol as _, Time};
 use synod_node::Detection;
 
 use super::{LIVENESS_ELECTIONS_MAX, World};
@@ -84,9 +84,11 @@ impl<F: Family, S: Subject> World<F, S> {
 
     fn commits(&mut self, at: NodeId, step: Duration) -> bool {
         let before = self.ledger.len() as u64;
+        // Without a leader, proposers must first back off for longer than a round takes, in each slot.
+        let steps = if F::Protocol::COORDINATOR == Coordinator::Leader { 1 } else { 8 };
         (0..LIVENESS_ELECTIONS_MAX).any(|_| {
             self.submit(at);
-            self.run_for(self.plan.answer + step);
+            self.run_for(self.plan.answer + step * steps);
             self.stands_behind(at) > Some(before + 3) || self.violation.is_some()
         })
     }
