@@ -197,7 +197,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     pub(crate) fn on_link_event(&mut self, now: Time, id: NodeId, event: LinkEvent) {
         // A proxy may have reset the connection. A dead process refuses the next one at once.
         let is_unconfirmed = event == LinkEvent::Down && !Mutant::TrustsClosedConnections.is_on();
-        if !self.detects_failures() || event == LinkEvent::Answered || is_unconfirmed {
+        // A connection may come back during a repair.
+        let is_watched = self.detects_failures() || self.liveness.peers.contains_key(&id);
+        if !is_watched || event == LinkEvent::Answered || is_unconfirmed {
             return;
         }
         self.note_time(now);

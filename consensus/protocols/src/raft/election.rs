@@ -9,6 +9,7 @@
 //! leader steps down and one election brings both into the same term; silence would separate them for ever.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use synod_core::quorum::{self, Outcome};
 use synod_core::{NodeId, Output};
@@ -77,6 +78,7 @@ impl Raft {
             if term > self.term && last.is_up_to_date_with(self.log.last()) {
                 // A pre-vote promises nothing.
                 out.send_early(from, Message::Vote { term, purpose, granted: true });
+                self.give_way_to(from);
             } else {
                 self.refuse_vote(from, purpose, out);
             }
@@ -98,6 +100,18 @@ impl Raft {
         }
         self.wait_for_leader();
         self.send_vote(from, Message::Vote { term, purpose, granted: true }, out);
+    }
+
+    /// Where elections are slow, a replica that grants a pre-vote does not compete. Of two that ask at once, the lower ID does.
+    fn give_way_to(&mut self, rival: NodeId) {
+        let asks_too = matches!(self.part, Part::PreCandidate(_));
+        if self.suspicions.slack().is_zero() || asks_too && self.id < rival {
+            return;
+        }
+        if asks_too {
+            self.part = Part::Follower;
+        }
+        self.election_due = self.election_due.max(self.now - self.suspicions.slack() / 4);
     }
 
     /// The election restriction: a voter's log must not be more up-to-date than the candidate's, which ends at `last` (5.4.1).
@@ -251,7 +265,9 @@ impl Raft {
 
     /// Restarts the election timeout; its random part prevents split votes (Raft 5.2).
     pub(super) fn wait_for_leader(&mut self) {
-        let jitter = self.rng.span(std::time::Duration::ZERO, self.options.election_jitter);
+        // On slow disks a candidate is heard late, so the timers must be further apart.
+        let spread = if self.leader.is_none() { self.suspicions.slack() } else { Duration::ZERO };
+        let jitter = self.rng.span(Duration::ZERO, self.options.election_jitter + spread);
         self.election_due = self.now + self.options.election_timeout + jitter;
     }
 
