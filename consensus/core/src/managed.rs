@@ -92,6 +92,10 @@ pub trait LeaseKeeper {
     fn assume_renewed(&mut self, now: Time);
     /// The leader has renewed this lease by now.
     fn note_renewed(&mut self, lease: i64, now: Time);
+    /// As leader, the remaining times of at most `count_max` leases.
+    fn times_left(&self, now: Time, count_max: usize) -> Vec<(i64, Duration)>;
+    /// The leader lets this lease end by then, unless it is renewed.
+    fn note_end(&mut self, lease: i64, end: Time);
     /// Renews a lease here; `None` if it has expired or does not exist.
     fn renew(&mut self, lease: i64, now: Time) -> Option<Renewal>;
     /// The command that shows every replica that these leases were renewed.

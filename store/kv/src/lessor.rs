@@ -124,9 +124,9 @@ impl Lessor {
         self.bounds.unknown_until = Some(now);
     }
 
-    /// The leader has renewed a lease by now, without a command in the log.
-    pub(crate) fn note_renewed(&mut self, id: i64, lease: &Lease, now: Time) {
-        self.bounds.ends.insert(id, now + seconds(lease.ttl));
+    /// Takes the bound of a lease from the leader.
+    pub(crate) fn note_end(&mut self, id: i64, end: Time) {
+        self.bounds.ends.insert(id, end);
     }
 
     /// A lease was granted; it starts to run at the next call with the time.

@@ -290,7 +290,12 @@ pub(crate) async fn check_forced<P: Served>(
     settings: &Settings,
     membership: &Membership,
 ) -> Result<(), MemberError> {
-    if !settings.force_new_cluster || !membership.was_known {
+    if !settings.force_new_cluster {
+        return Ok(());
+    }
+    // As in etcd, where scripts set the flag at the first start too.
+    if !membership.was_known {
+        tracing::warn!(data_dir = %settings.data_dir.display(), "--force-new-cluster: the directory has no member, so the cluster starts empty; if its volume is not mounted, stop this member and mount it");
         return Ok(());
     }
     let refuse = |why: String| Err(MemberError::Founding(format!("--force-new-cluster: {why}")));

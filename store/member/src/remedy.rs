@@ -45,7 +45,8 @@ Exclusion::OldClusterServes(_) => "To use the restored state, stop all old membe
 Exclusion::Superseded(_) => "Restore the same backup here, or add this member to the restored cluster with an empty data directory. \
              If the restore was a mistake, put that member's old directory back, or stop it and start this one with --force-new-cluster"
 .to_owned(),
-_ => format!("If its volume or a peer's is not mounted, mount it and start them again. {}", replacement(settings, "ID")),
+_ => format!("If its volume or a peer's is not mounted, mount it and start them again. If it has the history that you \
+             want, stop the others and recover from it. {}", replacement(settings, "ID")),
 }
 }
 

@@ -25,6 +25,17 @@ pub enum LeaseMessage {
     },
     /// The sender's bounds cover all renewals up to this notice.
     Noted(NoticeId),
+    /// The sender has missed a notice, and asks for the remaining times.
+    Missed,
+    /// The leader's answer.
+    TimesLeft {
+        /// Its last notice.
+        last: Option<NoticeId>,
+        /// Its applied index.
+        applied: u64,
+        /// Leases with their remaining milliseconds.
+        leases: Vec<(u64, u64)>,
+    },
     /// The new leader of this term asks for the receiver's last notice.
     Ask(u64),
     /// The answer.
@@ -37,4 +48,6 @@ pub enum LeaseMessage {
 }
 
 wire_struct!(NoticeId { term, leader, number });
-wire_enum!(LeaseMessage { 0 Notice { id, previous, leases }, 1 Noted(id), 2 Ask(term), 3 Last { term, last } });
+wire_enum!(LeaseMessage {
+    0 Notice { id, previous, leases }, 1 Noted(id), 2 Ask(term), 3 Last { term, last }, 4 Missed, 5 TimesLeft { last, applied, leases }
+});

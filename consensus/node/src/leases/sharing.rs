@@ -1,13 +1,14 @@
 //! Renewals without a sync: the leader notifies its peers, which keep the leases' bounds in memory.
 //!
 //! Invariant: a member's bounds cover every acknowledged renewal up to its last notice. One that has missed a notice
-//! assumes that all leases were renewed just now, which is always safe.
+//! assumes that all leases were renewed just now, which is always safe, until the leader has sent it their remaining times.
 //!
 //! A renewal is acknowledged when a quorum has noted it, and a read barrier has shown afterwards that no successor was
 //! elected before. So a successor has all renewals if a quorum has no later notice than itself. If it cannot find that
 //! out, every lease gets its full TTL.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use synod_core::{Described, Level, NodeId, Time};
 
@@ -17,12 +18,17 @@ use crate::mutants::Mutant;
 use crate::waiters::Reader;
 use crate::{Application, Envelope, Failure, Host, Node};
 
+/// Leases whose remaining times a leader sends to a peer; at that peer, further ones count as just renewed.
+const TIMES_SENT_MAX: usize = 100_000;
+
 /// This member's place in the stream of notices, and what it waits for as leader.
 #[derive(Default)]
 pub(super) struct Sharing {
     last: Option<NoticeId>,
     /// The same, but never forgotten: a delayed notice must not give this member an earlier place than it had.
     highest: Option<NoticeId>,
+    /// After a missed notice, when to ask for the remaining times.
+    ask_at: Option<Time>,
     /// Counts this run's notices.
     number: u64,
     /// When the next notice is due, with or without renewals.
@@ -136,12 +142,38 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 if self.leasing.sharing.highest >= Some(id) {
                     return;
                 }
-                self.with_leases(|leases| match last.is_some() && previous == last {
+                let is_next = last.is_some() && previous == last;
+                if !is_next {
+                    self.leasing.sharing.ask_at.get_or_insert(now);
+                }
+                self.ask_for_times(now, from);
+                self.with_leases(|leases| match is_next {
                     true => renewed.iter().for_each(|lease| leases.note_renewed(lease.cast_signed(), now)),
                     false => leases.assume_renewed(now),
                 });
                 (self.leasing.sharing.last, self.leasing.sharing.highest) = (Some(id), Some(id));
                 LeaseMessage::Noted(id)
+            }
+            LeaseMessage::Missed if !self.leads() || self.leasing.sharing.is_surveying() => return,
+            LeaseMessage::Missed => {
+                let times =
+                    self.with_leases(|leases| leases.times_left(now, TIMES_SENT_MAX)).unwrap_or_default();
+                let leases = times
+                    .iter()
+                    .map(|(id, left)| (id.cast_unsigned(), left.as_millis() as u64 + 1))
+                    .collect();
+                LeaseMessage::TimesLeft { last, applied: self.replica.applied().0, leases }
+            }
+            LeaseMessage::TimesLeft { last: theirs, applied, leases: times } => {
+                // A later notice or command may have renewed one.
+                if last.is_some() && last == theirs && self.replica.applied().0 <= applied {
+                    self.leasing.sharing.ask_at = None;
+                    let ends = times
+                        .into_iter()
+                        .map(|(id, millis)| (id.cast_signed(), now + Duration::from_millis(millis)));
+                    self.with_leases(|leases| ends.for_each(|(id, end)| leases.note_end(id, end)));
+                }
+                return;
             }
             LeaseMessage::Ask(term) => LeaseMessage::Last { term, last },
             LeaseMessage::Noted(id) => {
@@ -151,6 +183,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             LeaseMessage::Last { term, last: theirs } => return self.on_last_notice(now, from, term, theirs),
         };
         self.outside.host.post(from, Envelope::Lease(Box::new(answer)));
+    }
+
+    fn ask_for_times(&mut self, now: Time, leader: NodeId) {
+        if self.is_open() && self.leasing.sharing.ask_at.is_some_and(|at| at <= now) {
+            self.leasing.sharing.ask_at = Some(now + self.settings.election_timeout);
+            self.outside.host.post(leader, Envelope::Lease(Box::new(LeaseMessage::Missed)));
+        }
     }
 
     fn on_last_notice(&mut self, now: Time, from: NodeId, term: u64, theirs: Option<NoticeId>) {

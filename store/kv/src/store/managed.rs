@@ -135,8 +135,21 @@ impl LeaseKeeper for Store {
     }
 
     fn note_renewed(&mut self, id: i64, now: Time) {
-        if let Some(lease) = self.leases.get(id) {
-            self.lessor.note_renewed(id, lease, now);
+        let ttl = self.leases.get(id).map_or(0, |lease| lease.ttl.unsigned_abs());
+        self.note_end(id, now + Duration::from_secs(ttl));
+    }
+
+    fn times_left(&self, now: Time, count_max: usize) -> Vec<(i64, Duration)> {
+        self.leases
+            .iter()
+            .filter_map(|(id, _)| Some((id, self.lessor.remaining(id, now)?)))
+            .take(count_max)
+            .collect()
+    }
+
+    fn note_end(&mut self, id: i64, end: Time) {
+        if self.leases.get(id).is_some() {
+            self.lessor.note_end(id, end);
         }
     }
 
