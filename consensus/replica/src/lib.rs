@@ -18,6 +18,7 @@
 mod bases;
 mod change;
 mod compaction;
+#[cfg_attr(target_family = "wasm", path = "no_compression.rs")]
 mod compression;
 mod fetch;
 mod halt;

@@ -4,10 +4,14 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
+#[cfg(unix)]
 use rustix::io::Errno;
 use synod_core::Index;
 
 use crate::mutants::Mutant;
+
+/// The error number of a failed read or write, on every Unix.
+pub(crate) const EIO: i32 = 5;
 
 /// Why the log or a snapshot cannot continue.
 ///
@@ -221,11 +225,16 @@ impl LogError {
 /// Whether the device could not read a sector, or the file system has found its own checksums or structures damaged.
 #[must_use]
 pub fn is_media_error(error: &io::Error) -> bool {
-    match Errno::from_io_error(error) {
+    match error.raw_os_error() {
         _ if Mutant::ReadErrorIsFatal.is_on() => false,
-        Some(Errno::IO | Errno::BADMSG | Errno::ILSEQ) => true,
-        #[cfg(target_os = "linux")]
-        Some(Errno::NODATA | Errno::UCLEAN | Errno::REMOTEIO) => true,
+        Some(EIO) => true,
+        #[cfg(unix)]
+        Some(_) => match Errno::from_io_error(error) {
+            Some(Errno::BADMSG | Errno::ILSEQ) => true,
+            #[cfg(target_os = "linux")]
+            Some(Errno::NODATA | Errno::UCLEAN | Errno::REMOTEIO) => true,
+            _ => false,
+        },
         _ => false,
     }
 }

@@ -58,6 +58,7 @@ mod names;
 mod note;
 mod outlined;
 mod raw;
+#[cfg(unix)]
 mod real;
 pub mod recover;
 mod retired;
@@ -77,6 +78,7 @@ pub use log::{Log, LogOptions, OnDamage, Statistics};
 pub use names::{has_log, log_bytes_on, snapshots_on};
 pub use outlined::OutlinedLog;
 pub use raw::RawFile;
+#[cfg(unix)]
 pub use real::RealDisk;
 pub use recover::{Recovery, TornTail};
 pub use retired::Retired;

@@ -3,9 +3,11 @@
 //! A file system that frees a large file at once, and discards its blocks, makes every sync on that disk wait for tens of
 //! milliseconds. So the file is held open while it loses its name, and then shortened step by step.
 
+#![cfg_attr(not(unix), allow(dead_code, reason = "only the real disk retires files"))]
+
 use std::fs::File;
-use std::io;
-use std::os::unix::fs::MetadataExt;
+#[cfg(unix)]
+use std::{io, os::unix::fs::MetadataExt};
 
 /// Freed in one step: the log's syncs wait a few milliseconds for it.
 const STEP_BYTES: u64 = 2 << 20;
@@ -17,6 +19,7 @@ pub struct Retired {
     pub(crate) folder: File,
 }
 
+#[cfg(unix)]
 impl Retired {
     fn free(&self) -> io::Result<()> {
         let found = self.file.metadata()?;
@@ -32,6 +35,7 @@ impl Retired {
     }
 }
 
+#[cfg(unix)]
 impl Drop for Retired {
     fn drop(&mut self) {
         // What is left is freed when the file is closed.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use synod_core::{Batch, Command, Members, Protocol};
-use synod_store_sim::protocols::Observable;
+use synod_sim::family::Family;
 
 /// How the playground shows a protocol.
-pub(crate) trait Shown: Observable {
+pub(crate) trait Shown: Family {
     /// The name of what [`Status::term`](synod_core::Status::term) counts; empty if that is nothing.
     const TERM: &'static str;
 

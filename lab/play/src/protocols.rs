@@ -4,9 +4,7 @@ use std::sync::LazyLock;
 
 use synod_core::Described as _;
 use synod_sim::families::Simulated;
-use synod_sim::swarm::{RunOptions, RunOptionsError};
 
-use crate::film::{Film, film};
 use crate::frames::{ScriptResult, play};
 use crate::picture::Shown;
 use crate::whys::Whys;
@@ -17,7 +15,6 @@ pub(super) struct Row {
     pub(super) about: &'static str,
     pub(super) beginning: &'static str,
     pub(super) play: fn(&str, usize, &Whys) -> ScriptResult,
-    pub(super) film: fn(u64, &RunOptions, &'static Whys) -> Result<Film, RunOptionsError>,
     /// `synod simulate script`, for comparison.
     #[cfg(test)]
     pub(super) replay: fn(&str) -> Result<(String, u64), synod_sim::script::ScriptError>,
@@ -31,7 +28,6 @@ impl Row {
             about,
             beginning: S::BEGINNING,
             play: play::<S>,
-            film: film::<S>,
             #[cfg(test)]
             replay: |text| synod_sim::script::replay_with_hash(text, synod_sim::script::Runner::of::<S>()),
         }

@@ -51,4 +51,4 @@ pub(super) const GOLDEN: &[(&str, &str)] = golden! {
 };
 
 /// The playground's own.
-pub(super) const OWN: &[(&str, &str)] = own! { "causal/available" "causal/two-cinemas" "pbft/four-generals" "raft/consistent" "raft/three-offices" };
+pub(super) const OWN: &[(&str, &str)] = own! { "causal/available" "causal/two-cinemas" "pbft/four-generals" "raft/consistent" "raft/sequential" "causal/not-sequential" "raft/three-offices" };

@@ -46,7 +46,7 @@ impl super::SimDisk {
 impl File {
     pub(super) fn check_readable(&self, offset: usize, length: usize) -> std::io::Result<()> {
         let is_hit = self.unreadable.iter().any(|bad| (offset..offset + length).contains(bad));
-        if is_hit { Err(rustix::io::Errno::IO.into()) } else { Ok(()) }
+        if is_hit { Err(std::io::Error::from_raw_os_error(crate::error::EIO)) } else { Ok(()) }
     }
 }
 

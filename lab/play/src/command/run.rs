@@ -6,7 +6,8 @@ use bytes::Bytes;
 use serde_json::json;
 use synod_simulate::RunArgs;
 
-use super::protocols::{ROWS, WHYS};
+use super::film::CAMERAS;
+use crate::protocols::WHYS;
 
 /// The bytes of the steps that a page gets: the browser keeps all of them.
 const STEPS_BYTES_MAX: usize = 16 << 20;
@@ -14,14 +15,14 @@ const STEPS_BYTES_MAX: usize = 16 << 20;
 /// Runs a seed, and returns its last steps as JSON.
 pub(super) fn film(args: &RunArgs) -> anyhow::Result<Bytes> {
     let wishes = args.wishes()?;
-    let row = ROWS.iter().find(|row| row.name == args.protocol).ok_or_else(|| {
-        let names: Vec<&str> = ROWS.iter().map(|row| row.name).collect();
+    let (name, camera) = CAMERAS.iter().find(|(name, _)| *name == args.protocol).ok_or_else(|| {
+        let names: Vec<&str> = CAMERAS.iter().map(|(name, _)| *name).collect();
         anyhow::anyhow!("there is no protocol `{}`; there are: {}", args.protocol, names.join(", "))
     })?;
-    println!("Running seed {} of {} ...", args.seed, row.name);
+    println!("Running seed {} of {name} ...", args.seed);
     // An assertion that fails is a finding, and the page tells it.
     std::panic::set_hook(Box::new(|_| {}));
-    let film = (row.film)(args.seed, &wishes, &WHYS);
+    let film = camera(args.seed, &wishes, &WHYS);
     let _ = std::panic::take_hook();
     let film = film?;
     let (mut room, mut is_cut, mut steps) = (STEPS_BYTES_MAX, film.cut, VecDeque::new());
@@ -50,7 +51,7 @@ mod tests {
     use synod_store_sim::protocols::Observable;
 
     use super::*;
-    use crate::film::STEPS_MAX;
+    use crate::command::film::STEPS_MAX;
 
     fn args(words: &str) -> RunArgs {
         RunArgs::typed(words.split(' ')).expect("options of a run")

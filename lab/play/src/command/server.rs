@@ -10,25 +10,11 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
-use super::lessons;
-use super::protocols::{ROWS, WHYS};
-
-const PAGE: &str = concat!(
-    "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n",
-    "<meta name=\"viewport\" content=\"width=device-width\">\n<title>Synod playground</title>\n<link rel=\"icon\" href=\"data:,\">\n<style>\n",
-    include_str!("page/style.css"),
-    "</style>\n",
-    include_str!("page/page.html"),
-    "<script>\n\"use strict\";\n",
-    include_str!("page/stage.js"),
-    include_str!("page/chain.js"),
-    include_str!("page/game.js"),
-    "</script>\n"
-);
+use super::page;
+use crate::{lessons, requests};
 
 /// The page may run its own code and talk to its own server, and nothing else.
 const POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; \
@@ -70,13 +56,6 @@ pub(super) fn serve(port: u16, run: Option<Bytes>) -> anyhow::Result<()> {
     })
 }
 
-/// What the page can open: a simulated run, protocols with their first scripts, and the lessons.
-fn contents(has_run: bool) -> Value {
-    let protocols =
-        ROWS.iter().map(|row| json!({"name": row.name, "about": row.about, "beginning": row.beginning}));
-    json!({"protocols": protocols.collect::<Vec<_>>(), "chapters": lessons::chapters(), "run": has_run})
-}
-
 /// A status with its text; the content's kind.
 type Answer = Result<(Bytes, &'static str), (StatusCode, String)>;
 
@@ -90,8 +69,12 @@ async fn answer(request: Request<Incoming>, games: &Arc<Semaphore>, run: Option<
         return Err((StatusCode::METHOD_NOT_ALLOWED, "GET, or POST to /play".to_owned()));
     }
     match path.as_str() {
-        "/" => Ok((Bytes::from_static(PAGE.as_bytes()), "text/html; charset=utf-8")),
-        "/contents" => Ok((contents(run.is_some()).to_string().into(), "application/json")),
+        "/" => Ok((page::served().into(), "text/html; charset=utf-8")),
+        "/contents" => {
+            let mut contents = requests::contents();
+            contents["run"] = run.is_some().into();
+            Ok((contents.to_string().into(), "application/json"))
+        }
         "/run" => match run {
             Some(run) => Ok((run, "application/json")),
             None => Err((StatusCode::NOT_FOUND, "start `synod play` with the --seed of a run".to_owned())),
@@ -120,33 +103,25 @@ fn check_source<T>(request: &Request<T>) -> Result<(), (StatusCode, String)> {
     }
 }
 
-/// Plays `{"protocol": ..., "script": ..., "known": N}`.
+/// Plays a script on another thread.
 async fn play(request: Request<Incoming>, games: Arc<Semaphore>) -> Answer {
     let wrong = |problem: String| (StatusCode::BAD_REQUEST, problem);
     let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect().await;
     let body = body.map_err(|_| {
         (StatusCode::PAYLOAD_TOO_LARGE, format!("a game's script has at most {BODY_BYTES_MAX} bytes"))
     })?;
-    let wish: Value = serde_json::from_slice(&body.to_bytes()).map_err(|error| wrong(error.to_string()))?;
-    let name = wish["protocol"].as_str().unwrap_or_default();
-    let row = ROWS.iter().find(|row| row.name == name);
-    let row = row.ok_or_else(|| wrong(format!("there is no protocol `{name}`")))?;
-    let script =
-        wish["script"].as_str().ok_or_else(|| wrong("`script`: a text expected".to_owned()))?.to_owned();
-    let known = wish["known"].as_u64().unwrap_or(0);
-    let known = usize::try_from(known).unwrap_or(usize::MAX);
     // The game goes on when its page has left, so the permit goes with it.
     let permit = games.acquire_owned().await;
     let played = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        serde_json::to_vec(&(row.play)(&script, known, &WHYS)).expect("a frame is plain data")
+        requests::play(&body.to_bytes())
     });
     // A panic is a bug of the protocol: its message is on standard error, and the server continues.
     let played = played.await.map_err(|_| {
         let problem = "the protocol failed; standard error says where. Please report the script";
         (StatusCode::INTERNAL_SERVER_ERROR, problem.to_owned())
     })?;
-    Ok((played.into(), "application/json"))
+    Ok((played.map_err(wrong)?.into(), "application/json"))
 }
 
 fn dressed(answer: Answer) -> Response<Full<Bytes>> {

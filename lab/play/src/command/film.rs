@@ -8,16 +8,19 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use serde::Serialize;
+use synod_core::Described as _;
+use synod_sim::families::Simulated;
 use synod_sim::packet::{kind_of, show_envelope};
 use synod_sim::report;
 use synod_sim::swarm::{RunOptions, RunOptionsError};
 use synod_sim::trace::{Recorder, TraceEvent, TraceKind};
 use synod_sim::world::{Logs, MachineView, PacketInFlight, World};
+use synod_store_sim::protocols::Observable;
 use synod_store_sim::store::StoreSubject;
 
-use super::frames::{EFFECTS_MAX, Explanation, Frame, Network, Node, Packet, compared, draw, short};
-use super::picture::Shown;
-use super::whys::Whys;
+use crate::frames::{EFFECTS_MAX, Explanation, Frame, Network, Node, Packet, compared, draw, short};
+use crate::picture::Shown;
+use crate::whys::Whys;
 
 /// The steps of a run that the playground shows: the latest ones.
 pub(crate) const STEPS_MAX: usize = 300;
@@ -54,11 +57,22 @@ pub(crate) struct Step {
     pub(crate) frame: Frame,
 }
 
+type Camera = fn(u64, &RunOptions, &'static Whys) -> Result<Film, RunOptionsError>;
+
+macro_rules! cameras {
+    ($($module:ident: $protocol:ident,)*) => {
+        &[$((synod_protocols::$module::$protocol::NAME, film::<Simulated<synod_protocols::$module::$protocol>>)),*]
+    };
+}
+
+/// [`film`] for each protocol.
+pub(super) const CAMERAS: &[(&str, Camera)] = synod_protocols::each_protocol!(cameras);
+
 /// Runs a seed, and keeps its last steps.
 ///
 /// # Errors
 /// If the options are invalid.
-pub(crate) fn film<S: Shown>(
+pub(crate) fn film<S: Shown + Observable>(
     seed: u64,
     wishes: &RunOptions,
     whys: &'static Whys,

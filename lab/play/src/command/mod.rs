@@ -1,0 +1,58 @@
+//! The command: it serves the page, or writes it as a static file. `film` shows the end of a simulated run in the
+//! page's pictures.
+
+mod film;
+mod page;
+mod run;
+mod server;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::Args;
+use synod_simulate::RunArgs;
+
+/// Open the playground: every protocol step by step in the browser, with lessons
+#[derive(Args)]
+pub struct Options {
+    /// The port on 127.0.0.1; 0 takes a free one
+    #[arg(long, default_value_t = 2400)]
+    port: u16,
+
+    /// Print a page that needs no server, with this WebAssembly build of the playground in it (`just site` does that)
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["port", "RunArgs"])]
+    embed: Option<PathBuf>,
+
+    #[command(
+        flatten,
+        next_help_heading = "Simulated run: with any of these the page opens shortly before its end"
+    )]
+    run: Option<RunArgs>,
+}
+
+/// Runs the command.
+#[must_use]
+pub fn run(options: &Options) -> ExitCode {
+    match serve(options) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("synod play: {error:#}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+fn serve(options: &Options) -> anyhow::Result<()> {
+    if let Some(path) = &options.embed {
+        let module = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+        anyhow::ensure!(module.starts_with(b"\0asm"), "{} is not a WebAssembly module", path.display());
+        print!("{}", page::offline(&module));
+        return Ok(());
+    }
+    let Some(run) = &options.run else { return server::serve(options.port, None) };
+    if run.lists_faults() {
+        return Ok(());
+    }
+    server::serve(options.port, Some(run::film(run)?))
+}
