@@ -42,7 +42,7 @@ pub struct Args {
     /// Write a self-contained page with the history and the violation
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// The format, instead of detecting it: edn, events, jepsen-log, synod, cases, robustness, dbcop or plume
+    /// The format, instead of detecting it: edn, events, jepsen-log, synod, cases, robustness, dbcop, plume or textbook
     #[arg(long, value_name = "FORMAT", value_parser = format)]
     format: Option<Format>,
     /// The model, instead of detecting it: register, versioned-register, kv, etcd, set, counter, queue,
@@ -84,7 +84,9 @@ fn format(name: &str) -> Result<Format, String> {
     match name {
         // The library reads this notation of sessions along with dbcop's.
         "plume" | "polysi" => Ok(Format::Dbcop),
-        _ => Format::by_name(name).ok_or_else(|| format!("unknown format; use one of {}, plume", known())),
+        "textbook" => Ok(Format::Cases),
+        _ => Format::by_name(name)
+            .ok_or_else(|| format!("unknown format; use one of {}, plume, textbook", known())),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::error::{ImportError, Place};
 use super::options::Format;
-use super::{dbcop_text, jepsen_log, plume};
+use super::{dbcop_text, jepsen_log, plume, textbook};
 
 /// How much of an input is looked at to tell its format.
 pub(super) const HEAD_BYTES: usize = 64 << 10;
@@ -22,6 +22,9 @@ pub fn detect(head: &[u8]) -> Result<Format, ImportError> {
             place,
             "a history as text or gzip, but the input is binary; unpack other archives first",
         );
+    }
+    if textbook::is(rest) && !is_log(rest) {
+        return Ok(Format::Cases);
     }
     // Skip space and EDN comments.
     let mut commented = false;
@@ -51,7 +54,7 @@ pub fn detect(head: &[u8]) -> Result<Format, ImportError> {
     if commented {
         return Ok(Format::Edn);
     }
-    let what = "a history: EDN or JSON operations ('{', '[', '('), or lines of a Jepsen log or history.txt (0  :invoke  :read  nil)";
+    let what = "a history: EDN or JSON operations ('{', '[', '('), or lines of a Jepsen log or history.txt (0  :invoke  :read  nil), or a line for each process (P1: write(x,1) -> read(y,0))";
     match rest[0] {
         b'(' | b'#' => Ok(Format::Edn),
         _ if dbcop_text::is(rest) || plume::is(rest) => Ok(Format::Dbcop),

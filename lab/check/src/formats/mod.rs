@@ -10,6 +10,7 @@
 //! | `robustness` | etcd robustness' `operations.json` and `watch.json` | `{"ClientId":1,"Input":{..},"Call":5,"Output":{..},"Return":9}` |
 //! | `dbcop` | dbcop's sessions of transactions | `{"params":{..},"data":[[{"events":[..],"success":true}]]}` |
 //! | `plume` | the text format of PolySI, Plume and IsoVista, a notation of [`Format::Dbcop`] | `r(1,5,0,2)` |
+//! | `textbook` | a line for each process, a notation of [`Format::Cases`] | `P1: write(x,4) -> read(y,0)` |
 //!
 //! Any of them may be compressed with gzip.
 //! Inputs are streamed: memory is bounded by the operations themselves, a form's length and [`OPERATIONS_MAX`].
@@ -43,6 +44,7 @@ mod robustness;
 mod script;
 pub mod split;
 mod survey;
+mod textbook;
 mod times;
 
 use std::io::{BufRead, Read};
@@ -162,6 +164,7 @@ impl Reader {
         };
         let how = ReadPlan { format: format.name(), options, keys: self.keys, mapping: &self.mapping };
         let is_hist = format == Format::Dbcop && dbcop_text::is(&head);
+        let is_textbook = format == Format::Cases && !textbook::is_json(&head);
         let is_plume = format == Format::Dbcop && plume::is(&head);
         // The parsers ask for their buffer very often, which must not cost a dynamic call each time.
         let input = std::io::BufReader::with_capacity(HEAD_BYTES, std::io::Cursor::new(head).chain(rest));
@@ -170,6 +173,7 @@ impl Reader {
             Format::Events => events::read(input, Notation::Json, name, &how).map(sink),
             Format::JepsenLog => jepsen_log::read(input, name, &how).map(sink),
             Format::Synod => lines::read(input, name, &how).map(sink),
+            Format::Cases if is_textbook => textbook::read(input, name, &how).map(sink),
             Format::Cases => cases::read(input, name, &how, sink),
             Format::Robustness => {
                 let mut run = Robustness::new(name);

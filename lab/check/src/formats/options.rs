@@ -17,7 +17,7 @@ pub enum Format {
     JepsenLog,
     /// Our JSON lines.
     Synod,
-    /// Whole histories as objects.
+    /// Small whole histories: as JSON objects, or as textbooks write them.
     Cases,
     /// etcd robustness' reports.
     Robustness,
