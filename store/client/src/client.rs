@@ -163,6 +163,30 @@ impl Client {
             .await
     }
 
+    /// Fetches a page of the client port, and returns its status and its body.
+    ///
+    /// # Errors
+    /// If the connection fails, or the body exceeds the [limit](Client::set_message_limit).
+    pub async fn get(&mut self, path: &str) -> Result<(u16, Bytes)> {
+        let request = http::Request::get(format!("http://{}{path}", self.endpoint)).body(())?;
+        let (response, _) = self.requests.clone().send_request(request, true)?;
+        let bytes_max = self.message_bytes_max;
+        let reading = async {
+            let (head, mut stream) = response.await?.into_parts();
+            let mut body = BytesMut::new();
+            while let Some(chunk) = stream.data().await.transpose()? {
+                stream.flow_control().release_capacity(chunk.len())?;
+                body.extend_from_slice(&chunk);
+                anyhow::ensure!(body.len() <= bytes_max, "the response is larger than {bytes_max} bytes");
+            }
+            Ok((head.status.as_u16(), body.freeze()))
+        };
+        tokio::select! {
+            page = reading => page,
+            failure = poll_fn(|context| self.poll_connection(context).map_or(Poll::Pending, Poll::Ready)) => Err(failure.into()),
+        }
+    }
+
     /// Runs a call until it ends or `on` breaks. `more` appends further requests to a buffer.
     async fn exchange(
         &mut self,

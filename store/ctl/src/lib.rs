@@ -5,6 +5,7 @@
 
 mod address;
 mod backup;
+mod chain;
 mod change;
 mod change_over;
 mod check;
@@ -93,6 +94,8 @@ pub enum Command {
     Status(status::Asked),
     /// Show what fills the store: size and recent writes by key prefix
     Usage(prefixes::Prefixes),
+    /// Print and verify the blocks of a proof-of-work cluster, or find the block of a write
+    Chain(chain::Chain),
     /// Compare the members' data by hash, to detect corruption
     Hashkv(cluster::HashKv),
     /// List and clear alarms
@@ -185,6 +188,7 @@ async fn carry_out(target: &Target, command: &Command) -> Result<ExitCode> {
         Command::Elect(elect) => lock::elect(&connection, elect).await,
         Command::Status(status) => status::run(&connection, status).await,
         Command::Usage(asked) => prefixes::run(&connection, asked).await,
+        Command::Chain(asked) => chain::run(&connection, asked).await,
         Command::Hashkv(hash) => cluster::hash_kv(&connection, hash).await,
         Command::Alarm(alarm) => cluster::alarm(&connection, alarm).await,
         Command::Member(member) => cluster::member(&connection, member).await,

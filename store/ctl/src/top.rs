@@ -213,6 +213,7 @@ impl Cluster {
         let millis = |seconds: Option<f64>| seconds.map_or_else(nothing, |s| format!("{:.2} ms", s * 1e3));
         let role = match () {
             () if poll.status.is_learner => "learns",
+            () if poll.figures.get("synod_is_miner").is_some_and(|is| *is > 0.0) => "mines",
             () if poll.status.leader == poll.id() => "leads",
             () if poll.status.leader == 0 => "alone",
             () => "follows",

@@ -152,6 +152,11 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// The page `/chain`: the best chain's blocks from a height downward, as JSON. `None` for a protocol without blocks.
+    fn chain(&self, _height: u64) -> impl Future<Output = Option<String>> + Send {
+        std::future::ready(None)
+    }
+
     /// Whether this member's writes wait or are refused for lack of disk space.
     fn is_disk_full(&self) -> bool {
         false

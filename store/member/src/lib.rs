@@ -18,6 +18,7 @@
 pub mod config;
 pub mod contract;
 
+pub mod chain;
 #[cfg(test)]
 mod cold_reads;
 mod error;

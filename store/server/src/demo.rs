@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Arg, ArgMatches, Args, FromArgMatches};
-use synod_front::contract::{Call, Level};
 use synod_member::Member;
 use synod_member::config::{LogFormat, LogOutput, Settings, Values};
 use synod_member::protocol::{self, PROTOCOLS, ServedProtocol};
 
+use crate::demo_hints::Hints;
 use crate::serve::stop_on_signals;
 use crate::{keygen, logging};
 
@@ -90,6 +90,8 @@ const MEMBERS_MAX: usize = 15;
 /// etcd's default port for the first member, and those of its examples for the others.
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
+/// The default of `synod proxy`.
+const PROXY_PORT: u16 = 23790;
 const PORT_STEP: u16 = 10_000;
 const PORT_OFFSET: u16 = 10_000;
 const PORTS_FILE: &str = "peer-ports";
@@ -131,10 +133,18 @@ fn try_run(options: &Options) -> Result<()> {
     let settings: Result<Vec<_>> =
         (0..count).map(|i| settings(options, served, &directory, i, &peers, &clients)).collect();
     let settings = settings?;
+    let proxy_port = free_ports(&[PROXY_PORT], &[&peers[..], &clients].concat())?[0];
+    let greeting = Hints {
+        settings: &settings[0],
+        directory: &directory,
+        clients: &clients,
+        proxy_port,
+        arguments: &arguments(options),
+    }
+    .to_string();
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let greeting = greeting(&settings[0], &directory, &clients);
         let mut members: Vec<Member> = settings.into_iter().map(Member::start).collect();
         tokio::spawn(stop_on_signals(members.iter().map(Member::stopper).collect()));
         let ready: Vec<_> = members.iter_mut().filter_map(Member::take_ready).collect();
@@ -288,39 +298,14 @@ fn settings(
     Ok(Settings::from_values(&values, "synod")?)
 }
 
-fn greeting(settings: &Settings, directory: &Path, clients: &[u16]) -> String {
-    let row = &settings.protocol.row;
-    let survives = match (row.losses_max)(clients.len()) {
-        0 => "needs all of them".to_owned(),
-        1 => "survives the loss of any one".to_owned(),
-        many => format!("survives the loss of any {many}"),
-    };
-    let (count, about) = (clients.len(), row.about);
-    let endpoints: Vec<_> = clients.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-    let (all, first) = (endpoints.join(","), &endpoints[0]);
-    // As it was started: `cargo run` puts nothing onto the PATH.
-    let synod = std::env::args().next().unwrap_or_else(|| "synod".to_owned());
-    let contract = synod_member::contract::of(settings.protocol, &settings.protocol_flags);
-    let stale = match contract.check(Call::Read, Level::Linearizable) {
-        Ok(()) => "",
-        Err(_) => " --consistency=s",
-    };
-    let patient = if contract.offer.confirmations.is_some() { " --command-timeout=2m" } else { "" };
-    format!(
-        "\n{count} member{} of one cluster run in this process; it {survives}.\n\
-         {about}.\n\
-         \n  clients   {}\n  data      {}\n\
-         \nTry, in another terminal:\n\
-         \n  export ETCDCTL_ENDPOINTS={all}\
-         \n  {synod} put{patient} greeting hello\
-         \n  {synod} get greeting{stale}\
-         \n  {synod} watch --prefix g\n\
-         \nSee the members live: http://{first}/dashboard\
-         \nStop one of them:     Ctrl-C, then {synod} demo --lose\
-         \nEvery etcd v3 client works as well.\n\
-         \nCtrl-C stops the demo and keeps its data. To start a new cluster, delete the data directory.",
-        if count == 1 { "" } else { "s" },
-        endpoints.iter().map(|endpoint| format!("http://{endpoint}")).collect::<Vec<_>>().join("  "),
-        directory.display(),
-    )
+/// The arguments that start this demo again, without `--lose`.
+fn arguments(options: &Options) -> Vec<String> {
+    let own = [
+        ("protocol", options.protocol.clone()),
+        ("members", options.members.map(|count| count.to_string())),
+        ("data-dir", options.data_dir.as_ref().map(|path| path.display().to_string())),
+        ("log-level", options.log_level.clone()),
+    ];
+    let given = own.into_iter().filter_map(|(flag, value)| Some((flag, value?)));
+    given.chain(options.flags.0.clone()).flat_map(|(flag, value)| [format!("--{flag}"), value]).collect()
 }

@@ -2,6 +2,7 @@
 
 pub mod contract;
 pub mod demo;
+mod demo_hints;
 pub mod descriptors;
 mod discovery;
 pub mod keygen;

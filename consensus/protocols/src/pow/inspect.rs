@@ -2,6 +2,7 @@
 
 use synod_core::{Index, Members, Peer};
 
+use super::block::Block;
 use super::header::Hash;
 use super::rules::check_chain;
 use super::work::U256;
@@ -73,6 +74,11 @@ impl Pow {
     #[must_use]
     pub fn block_at(&self, height: u64) -> Option<Hash> {
         self.tree.active_at(height)
+    }
+
+    /// The blocks of the best chain from a height downward, as far as they are kept.
+    pub fn blocks_down_from(&self, height: u64) -> impl Iterator<Item = &Block> {
+        (1..=height.min(self.tree.tip_height())).rev().map_while(|height| Some(&**self.tree.body_at(height)?))
     }
 
     /// Whether an acknowledged command may be lost permanently: the replica was down and has forgotten some of the

@@ -316,6 +316,14 @@ impl Tree {
         Some(past.chain(above).take_while(fits).collect())
     }
 
+    /// The best chain's block at a height, if its body is kept.
+    pub(super) fn body_at(&self, height: u64) -> Option<&Arc<Block>> {
+        match self.root.height.checked_sub(height) {
+            Some(depth) => self.past.iter().nth_back(usize::try_from(depth).ok()?),
+            None => Some(&self.node(self.active_at(height)?)?.block),
+        }
+    }
+
     /// Makes the best chain's block of this height the root; branches from below are dropped.
     pub(super) fn reroot(&mut self, height: u64, options: &Options) {
         let Some(hash) = self.active_at(height).filter(|_| height > self.root.height) else { return };

@@ -158,6 +158,16 @@ impl<W: Send + 'static> Engine<W> {
         self.ask(Event::HandOver).await
     }
 
+    /// Looks at the protocol in the event loop. `None` if the protocol is not a `P`, or the member has stopped.
+    pub async fn inspect<P: 'static, T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&P) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (answer, answered) = oneshot::channel();
+        self.push(Event::Inspect(Box::new(|protocol| drop(answer.send(protocol.downcast_ref().map(look))))));
+        answered.await.ok()?
+    }
+
     /// Runs `work` in the event loop, between two batches of commands.
     pub fn between_batches(&self, work: impl FnOnce() + Send + 'static) {
         self.push(Event::Run(Box::new(work)));

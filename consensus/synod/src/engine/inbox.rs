@@ -15,6 +15,9 @@ use tokio::sync::{Notify, oneshot};
 /// The receiver of a response, which may be gone.
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, Failure>>;
 
+/// A function of the protocol, whose type the engine's handle does not know.
+pub(crate) type Inspection = Box<dyn FnOnce(&dyn std::any::Any) + Send>;
+
 /// An event for the node.
 pub(crate) enum Event<W> {
     /// A client's command.
@@ -44,6 +47,8 @@ pub(crate) enum Event<W> {
     HandOver(Answer<()>),
     /// Work of the service.
     Run(Box<dyn FnOnce() + Send>),
+    /// A look at the protocol's state.
+    Inspect(Inspection),
     /// The service wants an iteration.
     Wake,
     /// A message for a peer's service.

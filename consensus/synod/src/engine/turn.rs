@@ -70,7 +70,7 @@ impl<W> Drop for Closing<W> {
     }
 }
 
-impl<P: Described, S: Service> Turn<P, S> {
+impl<P: Described + 'static, S: Service> Turn<P, S> {
     pub(super) fn new(node: Node<P, S::Machine, EngineHost<P, S>>, slow_apply: Duration) -> Turn<P, S> {
         Turn {
             shared: node.host().shared.clone(),
@@ -227,6 +227,7 @@ impl<P: Described, S: Service> Turn<P, S> {
                 Event::MoveLeader(to, answer) => node.move_leader(now, to, answer),
                 Event::HandOver(answer) => node.hand_over(now, answer),
                 Event::Run(work) => work(),
+                Event::Inspect(look) => look(node.replica().protocol()),
                 Event::Send(to, message) => {
                     synod_node::Host::post(node.host_mut(), to, Envelope::Service(message))
                 }

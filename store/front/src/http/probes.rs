@@ -1,4 +1,4 @@
-//! Pages for load balancers and browsers: `/health`, `/livez`, `/readyz`, `/version`, `/metrics`, `/dashboard`.
+//! Pages for load balancers and browsers: `/health`, `/livez`, `/readyz`, `/version`, `/metrics`, `/dashboard`, `/chain`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,6 +27,8 @@ pub(super) async fn serve<B: Backend>(
         "health" | "livez" | "readyz" | "metrics" | "version" | "dashboard" => {}
         // The metrics port is usually open to a whole network, without TLS.
         "debug/vars" if scope != Scope::Metrics => {}
+        // Blocks contain keys and values. Proof of work has no users, so the gateway shows the same to the same clients.
+        "chain" if scope.has_gateway() => {}
         _ => return None,
     }
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
@@ -60,6 +62,7 @@ pub(super) async fn serve<B: Backend>(
             response
         }
         "dashboard" => dashboard(),
+        "chain" => chain(service.backend(), query).await,
         _ => json(StatusCode::OK, service.variables()),
     })
 }
@@ -73,6 +76,20 @@ fn dashboard() -> Response<Body> {
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    response
+}
+
+/// `/chain?height=N`: blocks of proof of work, for `synod chain`.
+async fn chain(backend: &impl Backend, query: &str) -> Response<Body> {
+    let Ok(height) = values(query, "height").next().map_or(Ok(u64::MAX), |text| text.parse()) else {
+        return text(StatusCode::BAD_REQUEST, "height: expected a whole number\n");
+    };
+    let Some(page) = backend.chain(height).await else {
+        let protocol = backend.contract().protocol;
+        return text(StatusCode::NOT_FOUND, format!("this member runs {protocol}, and has no chain\n"));
+    };
+    let mut response = text(StatusCode::OK, page);
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 

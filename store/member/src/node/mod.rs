@@ -219,6 +219,11 @@ impl Backend for Handle {
         self.0.backup.get().map(|backup| backup.health.lock().to_string())
     }
 
+    async fn chain(&self, height: u64) -> Option<String> {
+        let page = self.engine().inspect(move |pow| crate::chain::ChainPage::of(pow, height)).await?;
+        Some(page.to_json())
+    }
+
     fn is_disk_full(&self) -> bool {
         self.engine().status().is_disk_full
     }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use synod_core::{Lineage, Managed};
+use synod_core::{Lineage, Managed, Role};
 use synod_front::metrics::{Kind, Page};
 use synod_front::unlabelled;
 use synod_net::PeerNumbers;
@@ -27,6 +27,10 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         gauge "etcd_server_is_leader" = flag(leads);
         /// Whether or not this member is a learner. 1 if is, 0 otherwise.
         gauge "etcd_server_is_learner" = flag(learner);
+        /// Whether this member is a miner of proof of work. 1 if so, 0 otherwise.
+        gauge "synod_is_miner" = flag(status.role == Role::Miner);
+        /// Whether the protocol has no leader by design: Paxos, causal broadcast, proof of work. 1 if so, 0 otherwise.
+        gauge "synod_is_leaderless" = flag(matches!(status.role, Role::Miner | Role::Proposer | Role::Equal));
         /// The number of leader changes seen.
         counter "etcd_server_leader_changes_seen_total" = counters.leader_changes.load(Relaxed);
         /// The total number of consensus proposals committed.
