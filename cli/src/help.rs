@@ -6,8 +6,21 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 /// The commands of the feature `lab`.
-const LAB_COMMANDS: &[&str] =
-    &["play", "simulate", "test", "check", "bench", "cap", "flp", "tickets", "nines", "agreement", "window"];
+const LAB_COMMANDS: &[&str] = &[
+    "tour",
+    "play",
+    "simulate",
+    "test",
+    "check",
+    "bench",
+    "generals",
+    "cap",
+    "flp",
+    "tickets",
+    "nines",
+    "agreement",
+    "window",
+];
 
 /// The usage line of the program itself.
 const USAGE: &str = "synod [OPTIONS] [COMMAND]";
@@ -16,7 +29,7 @@ const USAGE: &str = "synod [OPTIONS] [COMMAND]";
 const GROUPS: &[(&str, &[&str])] = &[
     ("Run a cluster", &["demo", "serve", "proxy", "keygen", "contract"]),
     ("Keys, leases and locks", &["put", "get", "del", "txn", "watch", "lease", "lock", "elect"]),
-    ("Monitoring", &["status", "top", "usage", "endpoint", "hashkv", "alarm"]),
+    ("Monitoring", &["status", "top", "usage", "endpoint", "hashkv", "alarm", "chain"]),
     ("Members and maintenance", &["member", "scale", "move-leader", "compact", "defrag", "downgrade"]),
     ("Backup and migration", &["backup", "snapshot", "recover", "migrate", "make-mirror"]),
     ("Users", &["auth", "user", "role"]),

@@ -54,6 +54,10 @@ enum Command {
     Test(Box<synod_harness::Args>),
     #[cfg(feature = "lab")]
     Play(synod_play::Options),
+    #[cfg(feature = "lab")]
+    Tour(synod_claims::tour::Options),
+    #[cfg(feature = "lab")]
+    Generals(synod_simulate::GeneralsOptions),
     Contract(contract::Options),
     Keygen(keygen::Options),
     #[cfg(feature = "lab")]
@@ -187,6 +191,10 @@ fn main() -> ExitCode {
         Command::Test(args) => synod_harness::run(&args),
         #[cfg(feature = "lab")]
         Command::Play(options) => synod_play::run(&options),
+        #[cfg(feature = "lab")]
+        Command::Tour(options) => synod_claims::tour::run(&options),
+        #[cfg(feature = "lab")]
+        Command::Generals(options) => synod_simulate::run_generals(&options),
         Command::Contract(options) => contract::run(&options),
         #[cfg(feature = "lab")]
         Command::Check { cluster: Some(check), .. } => synod_ctl::run_check(&cli.target, &check),

@@ -12,6 +12,7 @@
 //! | [`tickets`] | two cinemas sell no seat twice if each sale is a compare-and-swap |
 //!
 //! They share [`lab`], a simulated cluster with scripted clients, and [`real`], the same with real members.
+//! [`tour`] goes through the whole subject with a short run for each topic.
 
 pub mod cap;
 mod command;
@@ -21,5 +22,6 @@ pub mod nines;
 pub mod reads;
 pub mod real;
 pub mod tickets;
+pub mod tour;
 
 pub use command::{Command, run};

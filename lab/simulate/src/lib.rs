@@ -8,5 +8,6 @@
 mod command;
 pub mod generals;
 
+pub use command::generals::Options as GeneralsOptions;
 pub use command::run_args::RunArgs;
-pub use command::{Options, messages, run};
+pub use command::{Options, messages, run, run_generals};

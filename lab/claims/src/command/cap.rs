@@ -11,9 +11,16 @@ use synod_store_sim::protocols::{BACKUP, CAUSAL, MULTIPAXOS, PAXOS, PBFT, POW, R
 
 use super::flags::Common;
 use super::programs;
-use super::sheet::{Sheet, Table, time};
+use super::sheet::{Claim, Sheet, Table, time};
 use crate::cap::{self, Networks, Row, SLICES, Side, Trial, Weakened};
 use crate::lab::{Reading, Simulator};
+
+const CLAIM: Claim = Claim {
+    title: "CAP, measured",
+    text: "During a network partition, a store cannot be both linearizable and available on every running \
+           member. It must give up one of the two.",
+    tables: &[],
+};
 
 /// The flags of `synod cap`.
 #[derive(Args)]
@@ -92,6 +99,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
         plan.extend(it.readings.iter().map(|reading| (*it, *reading, Networks::One)));
     }
     plan.push((chosen[0], chosen[0].readings[0], Networks::Two));
+    options.common.announce(&CLAIM);
     let mut rows = Vec::new();
     for (done, (it, reading, networks)) in plan.iter().enumerate() {
         progress::step(done, plan.len(), it.name);
@@ -133,6 +141,7 @@ fn real(options: &Options) -> anyhow::Result<Sheet> {
         let etcd = programs::etcd(path)?;
         plan.extend([Reading::Linearizable, Reading::Eventual].map(|reading| (Ok(etcd.clone()), reading)));
     }
+    options.common.announce(&CLAIM);
     let mut rows = Vec::new();
     let _supervisor = Supervisor::install()?;
     for (done, (program, reading)) in plan.iter().enumerate() {
@@ -213,11 +222,7 @@ fn sheet(options: &Options, rows: &[Row]) -> Sheet {
     }
     let _ = write!(command, " --seed {}", options.common.seed);
     Sheet {
-        title: "CAP, measured".to_owned(),
-        claim:
-            "During a network partition, a store cannot be both linearizable and available on every running \
-         member. It must give up one of the two."
-                .to_owned(),
+        claim: CLAIM,
         verdict: if broken.is_empty() { Ok(found) } else { Err(broken.join("; ")) },
         tables: vec![table],
         notes: vec![format!(
@@ -250,7 +255,7 @@ fn gives_up(row: &Row) -> &'static str {
     }
 }
 
-fn percent(share: f64) -> String {
+pub(crate) fn percent(share: f64) -> String {
     match share * 100.0 {
         all if all >= 100.0 => "100 %".to_owned(),
         some if some >= 99.5 => format!("{some:.1} %"),
@@ -259,7 +264,7 @@ fn percent(share: f64) -> String {
 }
 
 /// A card for each row: the share of answered requests over time, on each side of the partition.
-fn picture(rows: &[Row]) -> String {
+pub(crate) fn picture(rows: &[Row]) -> String {
     let card = |row: &Row| {
         let [cut, heal, end] = row.times_ms;
         let x = Axis::linear(0.0..end).ticks([(cut, "partition"), (heal, "healed")]);

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::sheet::Claim;
+
 /// The random seed and the output files.
 #[derive(Args)]
 pub(super) struct Common {
@@ -22,4 +24,18 @@ pub(super) struct Common {
     /// Write the results as Markdown to this file
     #[arg(long, value_name = "FILE")]
     pub(super) into: Option<PathBuf>,
+}
+
+impl Common {
+    /// Whether the results are printed as text.
+    pub(super) fn prints_text(&self) -> bool {
+        !self.json && self.html.is_none() && self.into.is_none()
+    }
+
+    /// Prints the claim, so that the user can read it while the experiment runs.
+    pub(super) fn announce(&self, claim: &Claim) {
+        if self.prints_text() {
+            print!("{}", claim.text());
+        }
+    }
 }

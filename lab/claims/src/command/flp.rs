@@ -7,9 +7,16 @@ use serde_json::json;
 use synod_chart::{Axis, Chart, Color, page, progress};
 
 use super::flags::Common;
-use super::sheet::{Sheet, Table};
+use super::sheet::{Claim, Sheet, Table};
 use crate::flp::ways::{self, BALLOTS_MAX, Coin, Duel};
 use crate::flp::{self, Lasso, NotFound, Step};
+
+const CLAIM: Claim = Claim {
+    title: "FLP: some schedule never ends",
+    text: "No deterministic protocol decides in every schedule of an asynchronous network, even if only one \
+           process may crash.",
+    tables: &[],
+};
 
 /// The flags of `synod flp`.
 #[derive(Args)]
@@ -40,6 +47,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
     anyhow::ensure!((1..=1_000_000).contains(&laps), "--laps {laps}: expected 1 to 1000000");
     anyhow::ensure!((10..=1_000_000).contains(&runs), "--runs {runs}: expected 10 to 1000000");
     anyhow::ensure!((3..=15).contains(&replicas), "--replicas {replicas}: expected 3 to 15");
+    options.common.announce(&CLAIM);
     let steps = 3 + replicas.div_ceil(2);
     let mut found = Vec::new();
     for (done, (name, search)) in SEARCHES.iter().enumerate() {
@@ -159,9 +167,7 @@ fn sheet(
         })
         .collect();
     Sheet {
-        title: "FLP: some schedule never ends".to_owned(),
-        claim: "No deterministic protocol decides in every schedule of an asynchronous network, even if only one \
-         process may crash.".to_owned(),
+        claim: CLAIM,
         verdict,
         tables: vec![schedules, rounds, others],
         notes: vec![
@@ -177,7 +183,7 @@ fn sheet(
 }
 
 /// Each schedule as a message diagram: the end of its prefix, and its loop.
-fn picture(found: &[(&str, Result<Lasso, NotFound>)]) -> String {
+pub(crate) fn picture(found: &[(&str, Result<Lasso, NotFound>)]) -> String {
     let cards = found.iter().filter_map(|(name, lasso)| {
         let lasso = lasso.as_ref().ok()?;
         let shown = lasso.prefix.len().min(PREFIX_MAX);

@@ -2,14 +2,14 @@
 //!
 //! Exit status: 0 if the claim holds, 1 if it does not, 2 if the experiment could not run.
 
-mod cap;
+pub(crate) mod cap;
 mod flags;
-mod flp;
-mod nines;
+pub(crate) mod flp;
+pub(crate) mod nines;
 mod programs;
 
 mod reads;
-mod sheet;
+pub(crate) mod sheet;
 mod tickets;
 
 use std::process::ExitCode;
@@ -47,6 +47,7 @@ pub fn run(command: &Command) -> ExitCode {
         Command::Agreement(options) => ("agreement", &options.common, reads::agreement(options)),
         Command::Window(options) => ("window", &options.common, reads::window(options)),
     };
+    synod_chart::progress::clear();
     sheet.and_then(|sheet| show(common, &sheet)).unwrap_or_else(|error| {
         eprintln!("synod {name}: {error:#}");
         ExitCode::from(2)
@@ -56,7 +57,7 @@ pub fn run(command: &Command) -> ExitCode {
 fn show(common: &Common, sheet: &Sheet) -> anyhow::Result<ExitCode> {
     if common.json {
         println!("{:#}", sheet.json());
-    } else if common.html.is_none() && common.into.is_none() {
+    } else if common.prints_text() {
         print!("{}", sheet.text());
     }
     for (path, text) in [(&common.html, Sheet::html as fn(&Sheet) -> String), (&common.into, Sheet::markdown)]

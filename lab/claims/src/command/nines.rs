@@ -15,11 +15,24 @@ use synod_sim::swarm::Detection;
 use synod_store_sim::protocols::RAFT;
 
 use super::flags::Common;
-use super::sheet::{Sheet, Table};
+use super::sheet::{Claim, Sheet, Table};
 use crate::nines::faults::{self, Cause, Rates};
 use crate::nines::recorded::Account;
 use crate::nines::year::{self, LongRunResult};
 use crate::nines::{self, Cluster, Share, YEAR};
+
+const SIMULATED: Claim = Claim {
+    title: "Nines",
+    text: "A cluster answers whenever a majority of its members is up and connected, except during elections. \
+           Its downtime depends on its size, and on the failures that its members have in common.",
+    tables: &[calendar, from_members],
+};
+
+const RECORDED: Claim = Claim {
+    title: "Nines of a recorded run",
+    text: "The share of successful requests, and the outages.",
+    tables: &[],
+};
 
 /// The flags of `synod nines`.
 #[derive(Args)]
@@ -82,6 +95,7 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
         .checked_add(count)
         .ok_or_else(|| anyhow::anyhow!("--seed and --years add up to more than 2^64; lower --seed"))?;
     let rates = rates(options)?;
+    options.common.announce(&SIMULATED);
     let (mut lived, mut timed_out): (Vec<LongRunResult>, Vec<LongRunResult>) = Default::default();
     for seed in seed..last {
         progress::step(lived.len(), count as usize, "years");
@@ -109,11 +123,9 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
         let _ = write!(command, " --rate {rate}");
     });
     Ok(Sheet {
-        title: "Nines".to_owned(),
-        claim: "A cluster answers whenever a majority of its members is up and connected, except during elections. \
-         Its downtime depends on its size, and on the failures that its members have in common.".to_owned(),
+        claim: SIMULATED,
         verdict,
-        tables: vec![calendar(), from_members(), measured(&lived, up, success), causes(&lived, &rates), takeovers(&lived), detection(&lived, &timed_out)],
+        tables: vec![ measured(&lived, up, success), causes(&lived, &rates), takeovers(&lived), detection(&lived, &timed_out)],
         notes: vec![
             "Each member has one client that writes all the time. Down: none of them was answered for 100 ms. The \
              share of requests is computed from these outages, \
@@ -283,6 +295,7 @@ fn recorded(options: &Options, path: &Path) -> anyhow::Result<Sheet> {
         anyhow::bail!("--history {name}: expected one run, found {}", histories.len());
     };
     anyhow::ensure!(!history.operations.is_empty(), "--history {name}: the history has no requests");
+    options.common.announce(&RECORDED);
     let account = Account::of(history, Duration::from_millis(options.limit));
     let mut table = Table::new("", &["what", "figure"]);
     let mut row = |what: &str, figure: String| table.row([what.to_owned(), figure]);
@@ -297,8 +310,7 @@ fn recorded(options: &Options, path: &Path) -> anyhow::Result<Sheet> {
     let longest = account.outages.iter().map(|(_, lasted)| *lasted).fold(0.0, f64::max);
     row("longest outage", duration(longest));
     Ok(Sheet {
-        title: "Nines of a recorded run".to_owned(),
-        claim: "The share of successful requests, and the outages.".to_owned(),
+        claim: RECORDED,
         verdict: Ok(format!(
             "{} of requests succeeded, and the service was up for {} of the time.",
             percent(account.success.value),
@@ -357,7 +369,7 @@ fn interval(share: Share) -> String {
 }
 
 /// Formats seconds in a suitable unit.
-fn duration(seconds: f64) -> String {
+pub(crate) fn duration(seconds: f64) -> String {
     let of = |value: f64, unit: &str| {
         let digits = if value >= 100.0 {
             0

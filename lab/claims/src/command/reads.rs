@@ -13,11 +13,31 @@ use synod_store_sim::protocols::{BACKUP, CAUSAL, MULTIPAXOS, PAXOS, PBFT, POW, R
 
 use super::flags::Common;
 use super::programs;
-use super::sheet::{Sheet, Table, time};
+use super::sheet::{Claim, Sheet, Table, time};
 use crate::lab::Reading;
 use crate::reads::{self, Row, STEPS_MS, Seen, Weather};
 use crate::real;
 use crate::real::histories::{self, Judged};
+
+const AGREEMENT: Claim = Claim {
+    title: "Consistency is not consensus",
+    text: "Replicas that agree on every write can still return stale data to clients that read from any \
+           replica. What clients see depends on how they read, not on the protocol alone.",
+    tables: &[],
+};
+
+const LEVELS_HOLD: Claim = Claim {
+    title: "Consistency levels of real members",
+    text: "Each read level holds under kills, pauses and partitions, and the next stronger level does not.",
+    tables: &[],
+};
+
+const WINDOW: Claim = Claim {
+    title: "The window of eventual consistency",
+    text: "Eventual consistency promises that all replicas converge, but not when. The window of a write is \
+           the time from its acknowledgement until every read sees it.",
+    tables: &[],
+};
 
 /// The flags of `synod agreement`.
 #[derive(Args)]
@@ -128,6 +148,8 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
     }
     let subject = named(&options.protocol)?;
     let (name, seed, lasts) = (subject.name, options.common.seed, lasts(options.seconds)?);
+    options.common.announce(&AGREEMENT);
+    progress::step(0, 1, name);
     let seen = reads::run(subject.simulator, name, seed, Weather::Rough, lasts, subject.flags)?;
     require_writes(&seen)?;
     let mut table = Table::new(
@@ -173,9 +195,7 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
         )),
     };
     Ok(Sheet {
-        title: "Consistency is not consensus".to_owned(),
-        claim: "Replicas that agree on every write can still return stale data to clients that read from any \
-         replica. What clients see depends on how they read, not on the protocol alone.".to_owned(),
+        claim: AGREEMENT,
         verdict,
         tables: vec![table],
         notes: vec![
@@ -204,6 +224,7 @@ fn levels(common: &Common, operations: u64) -> anyhow::Result<Sheet> {
         ("raft", Reading::Eventual),
     ];
     let _supervisor = Supervisor::install()?;
+    common.announce(&LEVELS_HOLD);
     let mut all: Vec<Judged> = Vec::new();
     for (done, (protocol, reading)) in plan.into_iter().enumerate() {
         progress::step(done, plan.len(), &format!("{protocol}, {} reads", reading.name()));
@@ -262,10 +283,7 @@ fn levels(common: &Common, operations: u64) -> anyhow::Result<Sheet> {
         })
         .collect();
     Ok(Sheet {
-        title: "Consistency levels of real members".to_owned(),
-        claim:
-            "Each read level holds under kills, pauses and partitions, and the next stronger level does not."
-                .to_owned(),
+        claim: LEVELS_HOLD,
         verdict: if wrong.is_empty() {
             Ok("all four levels hold, and none is stronger than specified.".to_owned())
         } else {
@@ -297,6 +315,7 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
         }
     };
     let _supervisor = options.real.then(Supervisor::install).transpose()?;
+    options.common.announce(&WINDOW);
     let (mut all, seed) = (Vec::new(), options.common.seed);
     for (done, subject) in chosen.iter().enumerate() {
         for weather in [Weather::Quiet, Weather::Rough] {
@@ -362,9 +381,7 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
         let _ = write!(command, " --protocol {name}");
     }
     Ok(Sheet {
-        title: "The window of eventual consistency".to_owned(),
-        claim: "Eventual consistency promises that all replicas converge, but not when. The window of a write is \
-         the time from its acknowledgement until every read sees it.".to_owned(),
+        claim: WINDOW,
         verdict,
         tables: vec![table],
         notes: vec![

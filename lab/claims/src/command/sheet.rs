@@ -6,12 +6,28 @@ use comfy_table::{ContentArrangement, Table as Grid, presets};
 use serde_json::{Value, json};
 use synod_chart::{escape, page};
 
+/// What is known before an experiment runs.
+pub(super) struct Claim {
+    /// The heading.
+    pub(super) title: &'static str,
+    /// What is claimed, in a sentence or two.
+    pub(super) text: &'static str,
+    /// Tables that are computed, not measured.
+    pub(super) tables: &'static [fn() -> Table],
+}
+
+impl Claim {
+    /// For a terminal, where it is printed before the experiment runs.
+    pub(super) fn text(&self) -> String {
+        let tables: String = self.tables.iter().map(|table| table().text()).collect();
+        format!("{}\n{}\n{tables}", self.title, self.text)
+    }
+}
+
 /// The result of one experiment.
 pub(super) struct Sheet {
-    /// The heading.
-    pub(super) title: String,
-    /// What is claimed, in a sentence or two.
-    pub(super) claim: String,
+    /// What was tested.
+    pub(super) claim: Claim,
     /// What was found; an error when the claim does not hold.
     pub(super) verdict: Result<String, String>,
     /// What was measured.
@@ -27,6 +43,7 @@ pub(super) struct Sheet {
 }
 
 /// A table.
+#[derive(Clone)]
 pub(super) struct Table {
     /// What it shows; may be empty where there is one only.
     pub(super) caption: String,
@@ -40,6 +57,16 @@ impl Table {
     pub(super) fn new(caption: &str, head: &[&str]) -> Table {
         let head = head.iter().map(|name| (*name).to_owned()).collect();
         Table { caption: caption.to_owned(), head, rows: Vec::new() }
+    }
+
+    fn text(&self) -> String {
+        let mut grid = Grid::new();
+        grid.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
+        grid.set_header(&self.head);
+        grid.add_rows(&self.rows);
+        let lines: Vec<String> = grid.lines().map(|line| line.trim_end().to_owned()).collect();
+        let caption = if self.caption.is_empty() { String::new() } else { format!("{}\n", self.caption) };
+        format!("\n{caption}{}\n", lines.join("\n"))
     }
 
     pub(super) fn row<const N: usize>(&mut self, cells: [String; N]) {
@@ -56,20 +83,15 @@ impl Sheet {
         }
     }
 
-    /// For a terminal.
+    fn all_tables(&self) -> impl Iterator<Item = Table> {
+        self.claim.tables.iter().map(|table| table()).chain(self.tables.iter().cloned())
+    }
+
+    /// For a terminal, after [`Claim::text`].
     pub(super) fn text(&self) -> String {
         let (word, found) = self.found();
-        let mut out = format!("{}\n{}\n\n{word}: {found}\n", self.title, self.claim);
-        for table in &self.tables {
-            let mut grid = Grid::new();
-            grid.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
-            grid.set_header(&table.head);
-            grid.add_rows(&table.rows);
-            let lines: Vec<String> = grid.lines().map(|line| line.trim_end().to_owned()).collect();
-            let caption =
-                if table.caption.is_empty() { String::new() } else { format!("{}\n", table.caption) };
-            let _ = write!(out, "\n{caption}{}\n", lines.join("\n"));
-        }
+        let mut out = format!("\n{word}: {found}\n");
+        out.extend(self.tables.iter().map(Table::text));
         for note in &self.notes {
             let _ = write!(out, "\n{note}\n");
         }
@@ -80,8 +102,9 @@ impl Sheet {
     pub(super) fn markdown(&self) -> String {
         let (word, found) = self.found();
         let cell = |text: &String| text.replace('|', "\\|");
-        let mut out = format!("# {}\n\n{}\n\n**The claim {word}:** {found}\n", self.title, self.claim);
-        for table in &self.tables {
+        let mut out =
+            format!("# {}\n\n{}\n\n**The claim {word}:** {found}\n", self.claim.title, self.claim.text);
+        for table in self.all_tables() {
             if !table.caption.is_empty() {
                 let _ = write!(out, "\n{}\n", table.caption);
             }
@@ -104,24 +127,24 @@ impl Sheet {
         let color = if self.verdict.is_ok() { "teal" } else { "red" };
         let mut body = format!(
             "<h1>{}</h1><p>{}</p><p><b><span class=\"{color}\">The claim {word}:</span> {}</b></p>{}",
-            escape(&self.title),
-            escape(&self.claim),
+            escape(self.claim.title),
+            escape(self.claim.text),
             escape(found),
             self.picture
         );
-        for table in &self.tables {
+        for table in self.all_tables() {
             let caption = if table.caption.is_empty() { "Results" } else { &table.caption };
             body.push_str(&page::table(caption, &table.head, &table.rows));
         }
         body.extend(self.notes.iter().map(|note| format!("<p>{}</p>", escape(note))));
-        page::html(&self.title, &body, &self.command)
+        page::html(self.claim.title, &body, &self.command)
     }
 
     /// For programs.
     pub(super) fn json(&self) -> Value {
         let (_, found) = self.found();
         json!({
-            "claim": self.claim,
+            "claim": self.claim.text,
             "holds": self.verdict.is_ok(),
             "found": found,
             "command": self.command,
@@ -131,7 +154,7 @@ impl Sheet {
 }
 
 /// Formats milliseconds with two or three significant digits.
-pub(super) fn time(ms: f64) -> String {
+pub(crate) fn time(ms: f64) -> String {
     match ms {
         ms if ms < 0.001 => "0".to_owned(),
         ms if ms < 1.0 => format!("{ms:.2} ms"),

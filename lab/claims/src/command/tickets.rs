@@ -9,8 +9,16 @@ use synod_chart::{Axis, Chart, Color, page, progress};
 use synod_store_sim::protocols::{PAXOS, RAFT};
 
 use super::flags::Common;
-use super::sheet::{Sheet, Table};
+use super::sheet::{Claim, Sheet, Table};
 use crate::tickets::{self, ResaleCause, SEATS_MAX, Show, Sold, Way, Weather};
+
+const CLAIM: Claim = Claim {
+    title: "Two cinemas sell the same seats",
+    text: "Two cinemas that sell the same seats must agree on the order of their sales. Asking each other, \
+           using a third party and taking turns all work, provided that each sale is a compare-and-swap on the \
+           remaining seats.",
+    tables: &[],
+};
 
 /// The flags of `synod tickets`.
 #[derive(Args)]
@@ -89,6 +97,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
         options.way.as_deref().unwrap_or_default(),
         names()
     );
+    options.common.announce(&CLAIM);
     let mut all = Vec::new();
     for way in ways {
         all.push(attempt(options, way)?);
@@ -220,12 +229,7 @@ fn sheet(options: &Options, all: &[Tried]) -> Sheet {
         })
         .collect();
     Sheet {
-        title: "Two cinemas sell the same seats".to_owned(),
-        claim:
-            "Two cinemas that sell the same seats must agree on the order of their sales. Asking each other, \
-         using a third party and taking turns all work, provided that each sale is a compare-and-swap on the \
-         remaining seats."
-                .to_owned(),
+        claim: CLAIM,
         verdict: if wrong.is_empty() { Ok(found) } else { Err(wrong.join("; ")) },
         tables,
         notes,

@@ -119,7 +119,6 @@ struct Year {
     faults: ActiveFaults,
     agenda: Agenda,
     rng: Rng,
-    values: u64,
     answers: Answers,
     /// The cause of the present or the next outage.
     cause: Cause,
@@ -141,8 +140,8 @@ impl Year {
                 Some(record.completed + self.rng.span(Duration::from_millis(30), Duration::from_millis(70)))
             });
             let Some(client) = due else { return outages };
-            self.values += 1;
-            let ask = Ask::Put { key: 0, value: self.values, lease: 0 };
+            // A deletion is replicated like a put. Puts would pile up in the store's history, and slow the simulation down.
+            let ask = Ask::Delete { key: 0 };
             if !self.world.visit(client, NodeId(client as u64 + 1), ask, ReadLevel::Linearizable) {
                 self.agenda.add(self.world.now() + Duration::from_millis(10), client);
             }
@@ -252,7 +251,6 @@ pub fn live(
         faults: ActiveFaults::none(nodes),
         agenda,
         rng,
-        values: 0,
         answers: Answers { last: vec![start; nodes as usize], recovered: start },
         cause: Cause::Common,
         skipped: 0.0,

@@ -11,6 +11,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde_json::json;
+use synod_chart::progress;
 use synod_core::Rng;
 use synod_protocols::pow::{Race, exact, nakamoto};
 
@@ -71,6 +72,10 @@ impl Row {
         let mut rng = Rng::new(seed);
         let mut row = Row { share, confirmations, trials: options.trials, won: 0, replays: 0, agreed: 0 };
         for trial in 0..options.trials {
+            if trial % 1024 == 0 {
+                let label = format!("races with a share of {share} and {confirmations} confirmations");
+                progress::step(trial as usize, options.trials as usize, &label);
+            }
             let race = Race::run(share, confirmations, &mut rng);
             row.won += u64::from(race.is_won);
             // Without confirmations, the payment is accepted before there is a block.
@@ -109,6 +114,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
             rows.push(Row::race(share, confirmations, options));
         }
     }
+    progress::clear();
     let page = if options.json { as_json(&rows) } else { as_page(&rows, options) };
     into::write(&options.into, &page)?;
     Ok(if rows.iter().all(Row::is_right) { ExitCode::SUCCESS } else { ExitCode::FAILURE })

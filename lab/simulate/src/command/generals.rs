@@ -17,7 +17,7 @@ use crate::generals::{self, Game, Plot, Rules, Space};
 
 /// Run the Byzantine generals' algorithms: OM(m) with oral messages, SM(m) with signed ones
 #[derive(Args)]
-pub(crate) struct Options {
+pub struct Options {
     /// Number of generals, including the commander, 2 to 10 [default: a table of the paper's theorems]
     #[arg(long, value_name = "N")]
     generals: Option<usize>,

@@ -1,7 +1,6 @@
 //! Many games of the Byzantine generals with the same rules: how many of them break a condition, with the first that does.
 
 use std::fmt::Write as _;
-use std::io::IsTerminal;
 
 use serde_json::json;
 use synod_chart::progress;
@@ -96,7 +95,7 @@ pub(super) fn play(rules: &Rules, which: Which) -> anyhow::Result<Found> {
         first: None,
     };
     let (mut split, mut disobeyed) = (0u64, 0u64);
-    let shows = std::io::stderr().is_terminal();
+
     let step = (count / 200).max(1);
     for done in 0..count {
         let number = first + done;
@@ -113,14 +112,15 @@ pub(super) fn play(rules: &Rules, which: Which) -> anyhow::Result<Found> {
             let replay = if space.is_some() { Replay::Number(number) } else { Replay::Seed(number) };
             found.first = Some((game.tell(plot), command(rules, replay)));
         }
-        if shows && done % step == 0 {
-            progress::redraw(done, count, &format!("games of {rules}: {split} break IC1, {disobeyed} IC2"));
+        if done % step == 0 {
+            progress::step(
+                done as usize,
+                count as usize,
+                &format!("games of {rules}: {split} break IC1, {disobeyed} IC2"),
+            );
         }
     }
-    if shows {
-        progress::redraw(count, count, &format!("games of {rules}: {split} break IC1, {disobeyed} IC2"));
-        eprintln!();
-    }
+    progress::clear();
     found.breaks = Breaks::counted(split, disobeyed);
     Ok(found)
 }

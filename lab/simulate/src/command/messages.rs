@@ -7,7 +7,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{Command, Described as _, Members, NodeId, Protocol, Time, Wire};
+use synod_core::{Command, Described as _, Members, NodeId, Protocol, Role, Time, Wire};
+use synod_sim::families::{MultiPaxosFamily, PaxosFamily};
 use synod_sim::family::Family;
 use synod_sim::script::Cluster;
 
@@ -52,7 +53,7 @@ impl<P: Protocol> Measured<P> {
         let mut measured = Measured { cluster, cost: Cost::default() };
         (1..=nodes).for_each(|id| measured.cluster.start(NodeId(id)));
         measured.settle();
-        while measured.cluster.now < Time::ZERO + READY && measured.leader().is_none() {
+        while measured.cluster.now < Time::ZERO + READY && measured.leader().is_none() && !measured.mines() {
             measured.pass();
         }
         // The followers learn who the leader is.
@@ -69,6 +70,15 @@ impl<P: Protocol> Measured<P> {
             self.cluster.with(id, |replica, now| replica.tick(now));
         }
         self.settle();
+    }
+
+    /// Miners elect no leader, and waiting for one would take seconds of hashing.
+    fn mines(&self) -> bool {
+        self.cluster
+            .nodes
+            .values()
+            .flat_map(|node| &node.replica)
+            .any(|replica| replica.status().role == Role::Miner)
     }
 
     fn ids(&self) -> Vec<NodeId> {
@@ -176,5 +186,23 @@ pub(super) fn run() -> anyhow::Result<ExitCode> {
             println!("| {name} | {nodes} | {} | {} |", shown[0], shown[1]);
         }
     }
+    println!("\n{}", paxos_note().unwrap_or_default());
     Ok(ExitCode::SUCCESS)
+}
+
+/// Why the two halves of the table rank Paxos and Multi-Paxos differently.
+fn paxos_note() -> Option<String> {
+    let [paxos, paxos_many] = count::<PaxosFamily>(3)?;
+    let [multi, multi_many] = count::<MultiPaxosFamily>(3)?;
+    Some(format!(
+        "All figures are per command. One command at a time, three replicas need {:.2} messages under Paxos and {:.2} under Multi-Paxos,\n\
+         whose leader has run phase 1 once for all slots. With 16 at once they need {:.2} and {:.2}. That is batching, not a cheaper\n\
+         protocol: a Paxos proposer has at most {} slots open and merges the waiting commands into one value, while the\n\
+         Multi-Paxos leader sends each command at once in its own slot. A server batches waiting commands under every protocol.",
+        paxos?.messages,
+        multi?.messages,
+        paxos_many?.messages,
+        multi_many?.messages,
+        synod_protocols::paxos::Options::default().inflight_max,
+    ))
 }

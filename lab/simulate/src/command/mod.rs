@@ -7,7 +7,7 @@
 mod attack;
 mod endure;
 
-mod generals;
+pub(crate) mod generals;
 mod generals_games;
 mod generals_page;
 mod into;
@@ -15,11 +15,11 @@ pub mod messages;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod papers;
+mod properties;
 pub(crate) mod run_args;
 mod script;
 mod shard;
 
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -36,6 +36,7 @@ use synod_sim::swarm::RunOptions;
 use synod_sim::sweep::Proceed;
 use synod_sim::trace::{self, Filter, Recorder};
 
+use properties::Properties;
 use run_args::RunArgs;
 use synod_store_sim::protocols::{self, Simulator};
 use synod_store_sim::store;
@@ -137,8 +138,19 @@ pub fn run(options: &Options) -> ExitCode {
         Some(Action::Mutants(options)) => mutants::run(options),
         None => simulate(options),
     };
+    exit_status("simulate", result)
+}
+
+/// Runs `synod generals`, which is short for `synod simulate generals`.
+#[must_use]
+pub fn run_generals(options: &generals::Options) -> ExitCode {
+    exit_status("generals", generals::run(options))
+}
+
+fn exit_status(command: &str, result: anyhow::Result<ExitCode>) -> ExitCode {
+    progress::clear();
     result.unwrap_or_else(|error| {
-        eprintln!("synod simulate: {error:#}");
+        eprintln!("synod {command}: {error:#}");
         ExitCode::from(2)
     })
 }
@@ -167,7 +179,8 @@ fn simulate(options: &Options) -> anyhow::Result<ExitCode> {
     let all = options.seeds.div_ceil(parts);
     let began = Instant::now();
     let (mut done, mut failed, mut simulated) = (0u64, 0u64, 0.0);
-    let shows = std::io::stderr().is_terminal();
+    let mut properties = Properties::default();
+    progress::step(0, all as usize, &format!("seeds of {}", simulator.name()));
     let (is_interrupted, mut stopped) = (interrupted(), false);
     // A protocol's panic is a finding and is reported as such, without a backtrace in the middle of the progress bar.
     std::panic::set_hook(Box::new(|_| {}));
@@ -176,23 +189,21 @@ fn simulate(options: &Options) -> anyhow::Result<ExitCode> {
         failed += u64::from(outcome.violation.is_some());
         simulated += outcome.simulated.as_secs_f64();
         let wall = began.elapsed().as_secs_f64();
-        if shows {
-            let pace = simulated / wall.max(1e-9);
-            let words = format!(
-                "seeds, {failed} failed, {simulated:.0} s simulated, {pace:.0} times as fast as time"
-            );
-            progress::redraw(done, all, &words);
-        }
+        properties.add(outcome);
+        let pace = simulated / wall.max(1e-9);
+        let words = format!("seeds, {failed} failed, {simulated:.0} s simulated, {pace:.0} times real time");
+        progress::step(done as usize, all as usize, &words);
         let over = options.minutes.is_some_and(|minutes| wall > minutes * 60.0);
         stopped = over || is_interrupted.load(Relaxed);
         if stopped { Proceed::No } else { Proceed::Yes }
     });
     let _ = std::panic::take_hook();
-    if shows {
-        eprintln!();
-    }
+    progress::clear();
     let report = report?;
     let code = show(&report, options.json, options.details)?;
+    if report.failures.is_empty() && !options.json {
+        print!("{properties}");
+    }
     if stopped {
         eprint!("Stopped early. ");
     }

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use synod_chart::{Axis, Chart, Color};
+use synod_chart::{Axis, Chart, Color, progress};
 use synod_core::{NodeId, Rng, Time};
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
@@ -48,6 +48,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
 fn write(folder: &Path, name: &str, content: &str) -> anyhow::Result<()> {
     let path = folder.join(name);
     std::fs::write(&path, content).map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
+    progress::clear();
     println!("{}", path.display());
     Ok(())
 }
@@ -90,6 +91,11 @@ fn plan_of(seed: u64, nodes: u64, set: &[(&str, String)]) -> anyhow::Result<Plan
 fn measure(jitter: u64, on_its_way: u64, trials: u64) -> anyhow::Result<Curve> {
     let mut times = Vec::new();
     for trial in 0..trials {
+        progress::step(
+            trial as usize,
+            trials as usize,
+            &format!("elections with timeouts of 150-{} ms", 150 + jitter),
+        );
         let set = [
             ("election_timeout", "150ms".to_owned()),
             ("election_jitter", format!("{jitter}ms")),
@@ -262,6 +268,7 @@ fn connectivity() -> anyhow::Result<String> {
         for (pre_vote, check_quorum) in [("off", "off"), ("on", "off"), ("off", "on"), ("on", "on")] {
             let (mut longest, mut elections) = (Duration::ZERO, 0);
             for seed in 0..RUNS {
+                progress::step(seed as usize, RUNS as usize, case.name);
                 let (gap, terms) = observe(case, seed, pre_vote, check_quorum)?;
                 longest = longest.max(gap);
                 elections += terms;

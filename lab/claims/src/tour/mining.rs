@@ -1,0 +1,122 @@
+//! The stops on proof of work: how final a payment is, and how many fit into a chain.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow};
+use bytes::Bytes;
+use synod_core::{Command, Members, NodeId, Rng, Time};
+use synod_protocols::pow::{Options, Pow, Race, exact};
+use synod_sim::script::Cluster;
+
+use super::answer::{Answer, counted, findings};
+use super::pictures::bar_figure;
+
+const ATTACKER_SHARE: f64 = 0.2;
+const RACES: usize = 10_000;
+
+/// Attempts to undo a payment.
+pub(super) struct Attacks {
+    won: usize,
+    /// By Rosenfeld's formula.
+    expected: f64,
+}
+
+pub(super) fn race(seed: u64) -> Result<[Attacks; 2]> {
+    let mut rng = Rng::new(seed);
+    Ok([6, 1].map(|confirmations| Attacks {
+        won: (0..RACES).filter(|_| Race::run(ATTACKER_SHARE, confirmations, &mut rng).is_won).count(),
+        expected: exact(ATTACKER_SHARE, confirmations) * RACES as f64,
+    }))
+}
+
+pub(super) fn finality(runs: &[Attacks; 2]) -> Answer {
+    let setups = ["Six confirmations", "One confirmation"];
+    let describe = |Attacks { won, expected }: &Attacks| {
+        format!("the attacker undid {won} of {}; theory predicts {expected:.0}.", counted(RACES, "payment"))
+    };
+    Answer {
+        is_yes: runs[0].won < runs[1].won,
+        findings: findings(setups, runs, describe),
+        picture: bar_figure(
+            "Payments undone, in percent",
+            setups,
+            runs.each_ref().map(|run| 100.0 * run.won as f64 / RACES as f64),
+        ),
+    }
+}
+
+const BLOCK_BYTES: usize = 1_000_000;
+/// With its ID, a transaction takes 250 bytes of a block.
+const PAYLOAD: [u8; 202] = [b'x'; 202];
+/// The spacing is the mean over this many blocks.
+const BLOCKS: u64 = 1000;
+
+/// A mined chain.
+pub(super) struct Capacity {
+    /// The transactions and the bytes of its fullest block.
+    transactions: usize,
+    bytes: usize,
+    /// The mean time between blocks.
+    seconds: f64,
+}
+
+impl Capacity {
+    fn per_second(&self) -> f64 {
+        self.transactions as f64 / self.seconds
+    }
+}
+
+pub(super) fn fill_blocks(seed: u64) -> Result<[Capacity; 2]> {
+    Ok([mine(seed, Duration::from_secs(600))?, mine(seed, Duration::from_secs(2))?])
+}
+
+/// One miner gets more transactions than a block holds.
+fn mine(seed: u64, spacing: Duration) -> Result<Capacity> {
+    let miner = NodeId(1);
+    let options =
+        Options { block_bytes_max: BLOCK_BYTES, retarget_blocks: 2016, ..Options::drawn(spacing, spacing) };
+    let mut cluster = Cluster::<Pow>::new(options, Members::of([miner]), seed, u64::MAX);
+    cluster.start(miner);
+    for _ in 0..BLOCK_BYTES / PAYLOAD.len() {
+        let id = cluster.command_id(miner).context("the miner is missing")?;
+        let mut submitted = Ok(());
+        cluster.with(miner, |replica, _| {
+            submitted = replica.submit(Command { id, payload: Bytes::from_static(&PAYLOAD) })
+        });
+        submitted.map_err(|_| anyhow!("the miner refused a transaction"))?;
+    }
+    loop {
+        let replica = cluster.nodes[&miner].replica.as_ref().context("the miner is down")?;
+        let (height, ..) = replica.protocol().tip();
+        if height >= BLOCKS {
+            let fullest = replica
+                .protocol()
+                .blocks_down_from(height)
+                .max_by_key(|block| block.bytes())
+                .context("no block is kept")?;
+            let seconds = cluster.now.since(Time::ZERO).as_secs_f64() / height as f64;
+            return Ok(Capacity { transactions: fullest.batch.len(), bytes: fullest.bytes(), seconds });
+        }
+        cluster.now = replica.deadline().context("the miner is idle")?.max(cluster.now);
+        cluster.with(miner, |replica, now| replica.tick(now));
+        cluster.sync(miner);
+    }
+}
+
+pub(super) fn throughput(runs: &[Capacity; 2]) -> Answer {
+    let setups = ["Every ten minutes", "Every two seconds"];
+    let describe = |run: &Capacity| {
+        let Capacity { transactions, bytes, seconds } = run;
+        format!(
+            "a full block held {transactions} transactions in {}, and blocks came {seconds:.2} s apart on average, so \
+             {transactions} / {seconds:.2} = {:.1} transactions a second.",
+            counted(bytes, "byte"),
+            run.per_second()
+        )
+    };
+    Answer {
+        is_yes: runs[0].per_second() >= 100.0,
+        findings: findings(setups, runs, describe),
+        picture: bar_figure("Transactions a second", setups, runs.each_ref().map(Capacity::per_second)),
+    }
+}
