@@ -45,7 +45,7 @@ record-certificates programs:
     bench/certificate-chains > testdata/etcd/certificates/chains.json
     SYNOD_UPDATE=1 SYNOD_ETCD="$(realpath {{programs}})" cargo test -p synod-cli --test cli tls::matrix::the_record_is_etcds -- --ignored
 
-# Write the tables of docs/limits.md from the limits in the sources.
+# Write the tables of docs/reference/limits.md from the limits in the sources.
 limits:
     cargo xtask limits
 
@@ -88,14 +88,14 @@ bench-library *args:
 messages:
     cargo run --release -- simulate messages
 
-# Every bit of a log flipped, one at a time; and in living clusters, one for each outcome (docs/figures/).
+# Every bit of a log flipped, one at a time; and in living clusters, one for each outcome (docs/evidence/figures/).
 rot:
     cargo test --release -p synod-wal --test wal rot:: -- --ignored
     cargo test --release -p synod-simulate --test simulate raft:: -- --ignored --nocapture
 
-# How the checker grows, as docs/checker-growth.svg and as a table (docs/figures/).
+# How the checker grows, as docs/evidence/checker-growth.svg and as a table (docs/evidence/figures/).
 bench-check:
-    cargo run --release -p synod-check-cli --example growth docs/checker-growth.svg
+    cargo run --release -p synod-check-cli --example growth docs/evidence/checker-growth.svg
     cargo build --release
     cargo build --release -p synod-check --examples
     bench/checker | tee target/checker.md
@@ -104,7 +104,7 @@ bench-check:
 bench-bank:
     cargo run --release -p synod-check --example bank
 
-# Histories with one planted anomaly each: is it named, and does the independent verifier accept every explanation (docs/explanations.md)?
+# Histories with one planted anomaly each: is it named, and does the independent verifier accept every explanation (docs/reference/explanations.md)?
 explanations histories="10000":
     SYNOD_PLANTED={{histories}} cargo test --release -p synod-check --test check -- --nocapture verified rejected
 
@@ -112,34 +112,34 @@ explanations histories="10000":
 sweep protocol="raft" seeds="1000":
     cargo run --release -- simulate --protocol {{protocol}} --seeds {{seeds}}
 
-# Damages files in the simulator and on real members, and prints the figures of docs/repair.md; `seeds` is for each protocol.
+# Damages files in the simulator and on real members, and prints the figures of docs/reference/repair.md; `seeds` is for each protocol.
 repair seeds="3400":
     cargo test --release -p synod-cli --test cli members::repair:: -- --nocapture
     SYNOD_SEEDS={{seeds}} cargo test --release -p synod-simulate --test simulate repair:: -- --include-ignored --nocapture
 
-# How fast simulated time runs on one core (docs/figures/).
+# How fast simulated time runs on one core (docs/evidence/figures/).
 bench-sim:
     cargo run --release -p synod-simulate --example speed
 
-# One cluster lives for a simulated year, with every fault again and again (docs/simulator/year-raft.md).
+# One cluster lives for a simulated year, with every fault again and again (docs/evidence/simulator/year-raft.md).
 year protocol="raft" days="365":
-    cargo run --release -- simulate endure --protocol {{protocol}} --days {{days}} --into docs/simulator/year-{{protocol}}.md
+    cargo run --release -- simulate endure --protocol {{protocol}} --days {{days}} --into docs/evidence/simulator/year-{{protocol}}.md
 
-# Our own code with one rule left out at a time, and the seed that shows it (docs/simulator/mutants-*.md).
+# Our own code with one rule left out at a time, and the seed that shows it (docs/evidence/simulator/mutants-*.md).
 mutants protocol="raft":
-    cargo run --release -p synod-cli --features mutants -- simulate mutants --protocol {{protocol}} --into docs/simulator/mutants-{{protocol}}.md
+    cargo run --release -p synod-cli --features mutants -- simulate mutants --protocol {{protocol}} --into docs/evidence/simulator/mutants-{{protocol}}.md
 
-# How soon `synod test` finds the planted bugs of the example nodes (docs/figures/).
+# How soon `synod test` finds the planted bugs of the example nodes (docs/evidence/figures/).
 test-bugs filter="":
     cargo build --release
     examples/nodes/test.sh target/release/synod bugs {{filter}}
 
-# The correct example nodes, 100 seeds each under all faults (docs/figures/).
+# The correct example nodes, 100 seeds each under all faults (docs/evidence/figures/).
 test-seeds filter="":
     cargo build --release
     examples/nodes/test.sh target/release/synod correct {{filter}}
 
-# Messages a second that `synod test` routes among five nodes (docs/figures/).
+# Messages a second that `synod test` routes among five nodes (docs/evidence/figures/).
 bench-routing:
     cargo build --release -p synod-cli -p synod-harness --bin synod --example relay
     target/release/synod test -w echo --bin target/release/examples/relay --time-limit 10 --store target/store
@@ -153,19 +153,19 @@ test-cluster-mutant mutant="watch-progress-ahead" *flags:
     cargo build -p synod-cli --features mutants
     target/debug/synod test --cluster target/debug/synod --store target/store --nemesis kill,pause,partition --time-limit 20 --seed 1 --test-count 10 -- --mutant={{mutant}} {{flags}}; test $? = 1
 
-# Figure 16 of the Raft paper, and what partial connectivity does (docs/papers/); before them the Byzantine generals.
+# Figure 16 of the Raft paper, and what partial connectivity does (docs/evidence/papers/); before them the Byzantine generals.
 papers: generals
     cargo run --release -- simulate papers
 
-# The Byzantine generals, with oral and with signed messages (docs/papers/generals.md).
+# The Byzantine generals, with oral and with signed messages (docs/evidence/papers/generals.md).
 generals:
-    cargo run --release -- simulate generals --into docs/papers/generals.md
+    cargo run --release -- simulate generals --into docs/evidence/papers/generals.md
 
-# The eight shapes of partitions, with three, five and seven replicas (docs/figures/).
+# The eight shapes of partitions, with three, five and seven replicas (docs/evidence/figures/).
 partitions:
     cargo test -p synod-simulate --test simulate partitions:: -- --nocapture
 
-# How long an adversary keeps two duelling proposers from choosing anything (docs/figures/).
+# How long an adversary keeps two duelling proposers from choosing anything (docs/evidence/figures/).
 duel:
     cargo run -p synod-protocols --example duel
 
@@ -174,21 +174,21 @@ fuzz target seconds="60":
     mkdir -p fuzz/target/grown/{{target}}
     cargo fuzz run -s none {{target}} fuzz/target/grown/{{target}} fuzz/corpus/{{target}} -- -max_total_time={{seconds}} -timeout=10
 
-# Side by side with a real etcd: `just compare /usr/bin/etcd`; everything into target/compare.md and target/compare.json, and with `cargo xtask figures` into docs/figures/.
+# Side by side with a real etcd: `just compare /usr/bin/etcd`; everything into target/compare.md and target/compare.json, and with `cargo xtask figures` into docs/evidence/figures/.
 compare +etcd:
     bench/compare {{etcd}}
 
 # The loads of docs/figures.md beside etcd, and that page's tables and charts. Needs h2load, and an hour.
-headlines etcd: (_release "c7cbf02")
+headlines etcd:
     cargo build --release --package synod-cli --package synod-rig
-    bench/measure {{etcd}} --older target/releases/c7cbf02/bin/synod
+    bench/measure {{etcd}}
     cargo xtask figures
 
-# Ten million keys on one member, beside etcd (docs/figures/).
+# Ten million keys on one member, beside etcd (docs/evidence/figures/).
 huge etcd:
     cargo run --release -- bench compare --etcd {{etcd}} --only huge --rounds 1 --json target/huge.json
 
-# All tables with peers, measured and written into docs/figures/; further programs as for `stores`. Takes 40 minutes.
+# All tables with peers, measured and written into docs/evidence/figures/; further programs as for `stores`. Takes 40 minutes.
 figures etcd *programs: (compare etcd "-- --seconds 2") (huge etcd) (stores "--seconds 2 --etcd" etcd programs)
     cargo xtask figures
 
@@ -200,12 +200,12 @@ stores *programs:
 record-etcdctl programs:
     SYNOD_UPDATE=1 SYNOD_ETCD="$(realpath {{programs}})" cargo test -p synod-cli --test cli as_etcdctl::comparison::the_record_is_etcdctls -- --ignored
 
-# The suites of etcd 3.7, unchanged, against our binary (docs/e2e-etcd.md). Needs Go's test binaries, see `bench/etcd-suites --help`.
+# The suites of etcd 3.7, unchanged, against our binary (docs/evidence/e2e-etcd.md). Needs Go's test binaries, see `bench/etcd-suites --help`.
 etcd-suites:
     cargo build --release
     bench/etcd-suites
 
-# The same with the suite of etcd 3.4 (docs/e2e-etcd-3.4.md). Needs Debian's golang-etcd-server-dev, golang-go, etcd-client.
+# The same with the suite of etcd 3.4 (docs/evidence/e2e-etcd-3.4.md). Needs Debian's golang-etcd-server-dev, golang-go, etcd-client.
 e2e-etcd:
     bench/e2e-etcd
 
@@ -213,13 +213,13 @@ e2e-etcd:
 config-keys etcd:
     bench/config-keys {{etcd}} "$(go env GOMODCACHE)"
 
-# A real kube-apiserver on Synod and on etcd, founded as kubeadm does (docs/kubernetes.md). For the programs see `bench/kube --help`.
+# A real kube-apiserver on Synod and on etcd, founded as kubeadm does (docs/evidence/kubernetes.md). For the programs see `bench/kube --help`.
 kube *flags:
     cargo build --release
-    bench/kube {{flags}} --into docs/kubernetes.md
+    bench/kube {{flags}} --into docs/evidence/kubernetes.md
 
-# What clients see when the leader fails, beside a real etcd (docs/failover.md). Needs Go and strace, and ten minutes.
-failover etcd *flags: (_failover "table" "--chart docs/failover.svg --etcd" etcd flags)
+# What clients see when the leader fails, beside a real etcd (docs/evidence/failover.md). Needs Go and strace, and ten minutes.
+failover etcd *flags: (_failover "table" "--chart docs/evidence/failover.svg --etcd" etcd flags)
 
 # The same when each member in turn is cut off from its peers.
 failover-cut etcd *flags: (_failover "cut" "--etcd" etcd flags)
@@ -227,15 +227,15 @@ failover-cut etcd *flags: (_failover "cut" "--etcd" etcd flags)
 # The same cuts under Kubernetes; `programs` is a directory with kube-apiserver and kube-controller-manager.
 failover-kube etcd programs *flags: (_failover "kube" "--etcd" etcd "--kubernetes" programs flags)
 
-# Needless elections under load, over slow links, and beside busy processes (docs/failover.md). Takes 40 minutes.
+# Needless elections under load, over slow links, and beside busy processes (docs/evidence/failover.md). Takes 40 minutes.
 failover-elections *flags: (_failover "load" flags) (_failover "delay" flags) (_failover "busy" flags)
 
 _failover command *flags:
     cargo build --release --package synod-cli --package synod-failover
     go build -C bench/failover -o ../../target/failover-client .
-    target/release/synod-failover {{command}} --synod target/release/synod --json target/failover-{{command}}.json --into docs/failover.md {{flags}}
+    target/release/synod-failover {{command}} --synod target/release/synod --json target/failover-{{command}}.json --into docs/evidence/failover.md {{flags}}
 
-# What the continuous backup costs, and what it loses with all disks (docs/backup.md).
+# What the continuous backup costs, and what it loses with all disks (docs/reference/backup.md).
 backup *flags:
     cargo build --release --package synod-cli --package synod-rig
     bench/backup target/release/synod {{flags}}
@@ -245,22 +245,22 @@ backup-s3:
     cargo build --package synod-cli --package synod-rig
     bench/backup-s3 target/debug/synod
 
-# What each protocol gives and costs, and how that grows with the members; with `cargo xtask figures` into docs/figures/.
+# What each protocol gives and costs, and how that grows with the members; with `cargo xtask figures` into docs/evidence/figures/.
 family:
     cargo run --release -- bench family --markdown target/family.md
 
-# What textbooks say of consensus, measured, a page for each claim (docs/claims/). `just claims ETCD` puts a real etcd beside them.
+# What textbooks say of consensus, measured, a page for each claim (docs/evidence/claims/). `just claims ETCD` puts a real etcd beside them.
 claims etcd="":
-    mkdir -p docs/claims
-    cargo run --release -- cap --into docs/claims/cap.md
-    cargo run --release -- flp --into docs/claims/flp.md
-    cargo run --release -- agreement --into docs/claims/agreement.md
-    cargo run --release -- window --into docs/claims/window.md
-    cargo run --release -- nines --into docs/claims/nines.md
-    cargo run --release -- tickets --into docs/claims/tickets.md
-    cargo run --release -- cap --real {{ if etcd == "" { "" } else { "--etcd " + etcd } }} --into docs/claims/cap-real.md
-    cargo run --release -- agreement --real --into docs/claims/levels-real.md
-    cargo run --release -- window --real --into docs/claims/window-real.md
+    mkdir -p docs/evidence/claims
+    cargo run --release -- cap --into docs/evidence/claims/cap.md
+    cargo run --release -- flp --into docs/evidence/claims/flp.md
+    cargo run --release -- agreement --into docs/evidence/claims/agreement.md
+    cargo run --release -- window --into docs/evidence/claims/window.md
+    cargo run --release -- nines --into docs/evidence/claims/nines.md
+    cargo run --release -- tickets --into docs/evidence/claims/tickets.md
+    cargo run --release -- cap --real {{ if etcd == "" { "" } else { "--etcd " + etcd } }} --into docs/evidence/claims/cap-real.md
+    cargo run --release -- agreement --real --into docs/evidence/claims/levels-real.md
+    cargo run --release -- window --real --into docs/evidence/claims/window-real.md
 
 # The Debian package, with the fastest build of the binary, in target/ (packages/README.md).
 deb:
@@ -270,3 +270,12 @@ deb:
 # The static Linux binary, the Debian package, the chart and their checksums, in target/release-VERSION (packages/README.md).
 release:
     packages/release
+
+# The tour and the playground as static files that work offline (docs/reference/playground.md).
+site directory="target/site":
+    cargo build --release
+    lab/play/site target/release/synod {{quote(directory)}}
+
+# Builds the site, plays every lesson in Chromium, and compares the trace hashes with the native program's.
+site-test:
+    cargo test --workspace --test cli play::the_static -- --ignored --nocapture

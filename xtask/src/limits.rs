@@ -1,4 +1,4 @@
-//! Writes the tables of `docs/limits.md` from the sources: every constant `..._MAX` or `..._MIN`, and every such field that a
+//! Writes the tables of `docs/reference/limits.md` from the sources: every constant `..._MAX` or `..._MIN`, and every such field that a
 //! `Default` fills in, with its value for people and its doc comment.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use crate::source::{Raw, Reader};
 use crate::value::{Value, evaluate};
 
 /// The page, from the workspace's root.
-pub(crate) const PAGE: &str = "docs/limits.md";
+pub(crate) const PAGE: &str = "docs/reference/limits.md";
 
 const BEGIN: &str = "<!-- limits: written by `cargo xtask limits` -->";
 const END: &str = "<!-- end of limits -->";
@@ -163,7 +163,7 @@ fn tables(limits: &[Limit]) -> String {
     for (table, limits) in sorted {
         let _ = write!(text, "## {}\n\n| value | what it bounds | name |\n|---:|---|---|\n", TABLES[table].0);
         for Limit { name, value, explanation, file } in limits {
-            let _ = writeln!(text, "| {value} | {explanation} | [`{name}`](../{file}) |");
+            let _ = writeln!(text, "| {value} | {explanation} | [`{name}`](../../{file}) |");
         }
         text.push('\n');
     }

@@ -1,7 +1,7 @@
 //! Chores of the workspace, run as `cargo xtask <chore>`.
 //!
-//! `limits` writes the tables of `docs/limits.md` from the limits in the sources. `figures` writes the tables and
-//! charts of `docs/figures.md` and `docs/figures/` from the results of measurements.
+//! `limits` writes the tables of `docs/reference/limits.md` from the limits in the sources. `figures` writes the tables and
+//! charts of `docs/figures.md` and `docs/evidence/figures/` from the results of measurements.
 
 mod figures;
 mod limits;

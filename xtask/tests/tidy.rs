@@ -2,6 +2,8 @@
 
 #[path = "tidy/cycles.rs"]
 mod cycles;
+#[path = "tidy/links.rs"]
+mod links;
 
 use std::fs;
 use std::path::{Path, PathBuf};

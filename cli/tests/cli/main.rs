@@ -27,6 +27,8 @@ mod generals;
 #[cfg(feature = "lab")]
 mod histories;
 mod levels;
+#[cfg(feature = "lab")]
+mod manual;
 mod members;
 mod migrate;
 #[cfg(feature = "lab")]

@@ -241,3 +241,49 @@ fn the_server_guards_itself() {
     let wide = format!(r#"{{"protocol": "raft", "script": "cluster 3\nsubmit n1 {}"}}"#, "x".repeat(2_000));
     assert!(post(&wide).text().contains("at most 1000 bytes"));
 }
+
+/// The site is small and needs no server. The tour leads to its lessons, and each ends with the native trace hash.
+#[test]
+#[ignore = "long run: just prove"]
+fn the_static_site_plays_every_lesson() {
+    let site = tempfile::tempdir().expect("a directory");
+    let build = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../lab/play/site"))
+        .arg(SYNOD)
+        .arg(site.path())
+        .status();
+    assert!(build.expect("the script starts").success());
+    let bytes: u64 = fs::read_dir(&site)
+        .expect("files")
+        .flatten()
+        .map(|file| file.metadata().expect("a size").len())
+        .sum();
+    assert!(bytes < 5_000_000, "{bytes} bytes");
+
+    let mut browser = Browser::start(1400, 900);
+    browser.call("Network.enable", json!({}));
+    browser.open(&format!("file://{}/index.html", site.path().display()));
+    let linked =
+        browser.eval("[...document.querySelectorAll('section a')].map((it) => it.hash.split('=')[1])");
+    browser.click("#flp a", "play the lesson");
+    browser.until("document.getElementById('title')?.textContent === 'A duel without end'");
+    assert_eq!(
+        browser.eval(&format!("{linked}.filter((story) => !lessons().some((it) => it.story === story))")),
+        json!([])
+    );
+
+    let lessons = browser.eval("lessons()");
+    let lessons = lessons.as_array().expect("lessons");
+    for lesson in lessons {
+        let story = &lesson["story"];
+        let script = browser.eval(&format!("fetch('story/' + {story}).then((it) => it.text())"));
+        let native =
+            replayed(lesson["protocol"].as_str().expect("a name"), script.as_str().expect("a script"));
+        let shown = browser.eval(&format!(
+            "learn({story}, Infinity).then(() => [$('problem').textContent, $('hash').textContent])"
+        ));
+        assert_eq!(shown, json!(["", format!("Trace hash {native}")]), "{story}");
+    }
+    let mut requests = browser.events.iter().filter_map(|event| event["params"]["request"]["url"].as_str());
+    assert_eq!(requests.find(|url| !url.starts_with("file:") && !url.starts_with("data:")), None);
+    println!("{} lessons have their native hashes; the site has {bytes} bytes", lessons.len());
+}

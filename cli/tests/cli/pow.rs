@@ -2,10 +2,12 @@
 
 use std::fs;
 
-use serde_json::json;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use synod_front::contract::Level;
 
-use crate::common::{Client, Cluster, base64, eventually, number, until};
+use crate::common::browser::Browser;
+use crate::common::{Client, Cluster, base64, eventually, installed_or_skip, number, synod, until};
 
 /// The shortest block interval.
 const QUICK: [&str; 4] = ["--log-level=warn", "--protocol=pow", "--block-spacing=250ms", "--confirmations=2"];
@@ -104,4 +106,53 @@ fn flags_are_refused_by_name() {
     until("it shows what it had", || {
         client(&cluster, 0).read("a").is_ok_and(|found| found == Some(base64("1")))
     });
+}
+
+/// `synod chain` finds the blocks of a key, also behind more blocks than one response holds. Its hashes can be recomputed.
+#[test]
+fn the_chain_shows_the_block_of_a_write() {
+    let cluster = Cluster::start(1, &QUICK);
+    let endpoints = format!("--endpoints={}", cluster.endpoints());
+    let mut client = client(&cluster, 0);
+    client.put("coin/1", "mine").expect("acknowledged");
+    for _ in 0..2 {
+        client.put("large", &"x".repeat(600_000)).expect("acknowledged");
+    }
+    assert!(synod(&[&endpoints, "del", "--prefix", "coin/", "--command-timeout=40s"]).0);
+    let (_, said) = synod(&[&endpoints, "chain", "coin/1", "-w", "json"]);
+    let chain: Value = serde_json::from_str(&said).expect(&said);
+    let blocks = chain["blocks"].as_array().expect("blocks");
+    assert_eq!(
+        blocks.iter().map(|it| it["writes"][0].clone()).collect::<Vec<_>>(),
+        ["del coin/..coin0", "put coin/1"]
+    );
+    assert_eq!(chain["verified"], chain["height"]);
+    for block in blocks {
+        let header = block["header"].as_str().expect("hexadecimal");
+        let bytes: Vec<u8> =
+            (0..80).map(|at| u8::from_str_radix(&header[2 * at..][..2], 16).expect("a byte")).collect();
+        let hash: String =
+            Sha256::digest(Sha256::digest(bytes)).iter().rev().map(|byte| format!("{byte:02x}")).collect();
+        assert!(
+            block["hash"] == hash && hash.starts_with("00") && block["confirmations"].as_u64() >= Some(2),
+            "{block}"
+        );
+    }
+    let (is_found, said) = synod(&[&endpoints, "chain", "other"]);
+    assert!(!is_found && said.contains("no block from 1 to"), "{said}");
+
+    let raft = Cluster::start(1, &[]);
+    let (has_chain, said) = synod(&["chain", "--endpoints", &raft.endpoints()]);
+    assert!(!has_chain && said.contains("this member runs raft"), "{said}");
+}
+
+#[test]
+fn the_dashboard_says_miner() {
+    if !installed_or_skip("chromium", "--version") {
+        return;
+    }
+    let cluster = Cluster::start(1, &QUICK);
+    let mut browser = Browser::start(1200, 900);
+    browser.open(&format!("http://127.0.0.1:{}/dashboard", cluster.members[0].client));
+    browser.until("document.querySelector('li h2 span')?.textContent === 'miner'");
 }

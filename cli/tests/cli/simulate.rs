@@ -106,3 +106,16 @@ fn a_run_is_recorded() {
     assert!(page.starts_with("<!doctype html>") && !page.contains("http"));
     assert!(run("run.shiviz", &[]).starts_with("(?<host>"));
 }
+
+/// A passing run names what it checked, and no property that its protocol lacks.
+#[test]
+fn a_pass_names_its_properties() {
+    for (protocol, named, absent) in [
+        ("raft", ["agreement:", "termination:", "election safety:"], "causal"),
+        ("causal", ["validity:", "convergence:", "causal delivery:"], "agreement"),
+        ("pow", ["validity:", "convergence:", "no silent loss:"], "linearizability"),
+    ] {
+        let said = text(&simulate(&["--protocol", protocol, "--seconds=1", "--faults=none"]).stdout);
+        assert!(named.iter().all(|name| said.contains(name)) && !said.contains(absent), "{said}");
+    }
+}

@@ -8,7 +8,7 @@
 //! enough for ever. With jitter a preempted proposer waits for a random time that doubles with each loss, and
 //! the adversary loses as soon as one wait is longer than its reach.
 //!
-//! `cargo run --release -p synod-protocols --example duel` prints the table of `docs/figures/family.md`.
+//! `cargo run --release -p synod-protocols --example duel` prints the table of `docs/evidence/figures/protocols.md`.
 
 use std::time::Duration;
 

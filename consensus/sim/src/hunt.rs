@@ -88,7 +88,7 @@ impl Hunt {
         let mut out = format!(
             "# Mutants under {protocol}\n\nOur own code with one rule left out at a time, hunted by `synod simulate mutants --protocol {protocol}` (a build with `--features \
              mutants`; all faults, {safety} s of them each, seeds from 1, at most {most} for each mutant): **found {} of {}**, median seed {median}. The time is that of \
-             one thread on a machine that others used, too.\n\n| part | mutant | what it does | found at seed | violates | time |\n|---|---|---|---|---|---|\n",
+             one thread.\n\n| part | mutant | what it does | found at seed | violates | time |\n|---|---|---|---|---|---|\n",
             seeds.len(),
             found.len()
         );

@@ -13,7 +13,7 @@
 //! of that one](Log::finish_checkpoint), in the place of the segment before it.
 //!
 //! Left out on purpose: writing ahead on another thread, recycling of segments, compression (see
-//! `docs/decisions.md`).
+//! `docs/reference/decisions.md`).
 //!
 //! (tidy: long because every write to the log's files has its place in one order.)
 

@@ -15,7 +15,7 @@
 //! ```
 //!
 //! Numbers are little-endian, checksums CRC-32C. Not compressed: clients often store compressed or random data
-//! already, and a restart does not wait for the disk (see `docs/decisions.md`).
+//! already, and a restart does not wait for the disk (see `docs/reference/decisions.md`).
 
 use std::fmt;
 use std::io;

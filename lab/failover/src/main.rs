@@ -1,4 +1,4 @@
-//! The measurements of `docs/failover.md`. Clusters and faults come from `synod-rig`; the calls go through etcd's Go
+//! The measurements of `docs/evidence/failover.md`. Clusters and faults come from `synod-rig`; the calls go through etcd's Go
 //! client, in the program of `bench/failover`. It needs Linux.
 
 mod cut;

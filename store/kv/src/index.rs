@@ -3,7 +3,7 @@
 //! Leaves hold up to [`LEAF_SLOTS_MAX`] keys each, in order; above them is one array of the leaves with a
 //! separator key before each. A slot takes sixteen bytes and holds no key: the key is read from the newest
 //! version's record. So a million keys of 16 + 256 bytes take about 324 bytes each, in total; maps that own
-//! their keys need 80 bytes more (`docs/decisions.md`).
+//! their keys need 80 bytes more (`docs/reference/decisions.md`).
 //!
 //! Leaves are shared with frozen copies and copied on write. Each stores the weight of its live keys and the
 //! newest revision in it, so that counting a range at a recent revision reads leaves, not keys.

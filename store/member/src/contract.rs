@@ -259,7 +259,7 @@ mod tests {
         for method in Method::ALL {
             if method.service() == "grpc.health.v1.Health"
                 || method.service().starts_with("grpc.reflection")
-                // PBFT's additional method serves `synod proxy` only, see docs/protocols/pbft.md.
+                // PBFT's additional method serves `synod proxy` only, see docs/reference/protocols/pbft.md.
                 || *method == Method::Testify
                 // It changes nothing.
                 || *method == Method::Downgrade
@@ -275,7 +275,7 @@ mod tests {
     /// The table in the documentation matches the code.
     #[test]
     fn the_documents_say_what_the_code_does() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/contract.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/contract.md");
         let printed = print(None, Format::Markdown);
         if std::env::var_os("SYNOD_WRITE_CONTRACT").is_some() {
             std::fs::write(path, &printed).expect("written");
@@ -283,7 +283,7 @@ mod tests {
         let committed = std::fs::read_to_string(path).unwrap_or_default();
         assert!(
             committed == printed,
-            "docs/contract.md is not what `synod contract --format markdown` prints: write it anew"
+            "docs/reference/contract.md is not what `synod contract --format markdown` prints: write it anew"
         );
     }
 }

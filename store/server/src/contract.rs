@@ -21,7 +21,7 @@ pub struct Options {
 enum Shape {
     /// For a terminal
     Table,
-    /// As in docs/contract.md
+    /// As in docs/reference/contract.md
     Markdown,
     /// One object for each cell
     Json,

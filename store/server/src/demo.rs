@@ -38,6 +38,9 @@ pub struct Options {
     /// Stop the last member after five seconds, to see the others continue
     #[arg(long)]
     lose: bool,
+    /// Use any free ports instead of etcd's usual ones
+    #[arg(long)]
+    any_ports: bool,
     #[command(flatten)]
     flags: ProtocolFlags,
 }
@@ -99,8 +102,9 @@ const PORTS_FILE: &str = "peer-ports";
 const LOST_AFTER: Duration = Duration::from_secs(5);
 
 /// The preferred ports: 2379, 22379, 32379, 42379, 52379, and any from the sixth member on.
-fn preferred(first: u16, count: usize) -> Vec<u16> {
+fn preferred(options: &Options, first: u16, count: usize) -> Vec<u16> {
     let port = |i: u16| match i {
+        _ if options.any_ports => 0,
         0 => first,
         1..=4 => first + PORT_OFFSET + PORT_STEP * i,
         _ => 0,
@@ -128,12 +132,13 @@ fn try_run(options: &Options) -> Result<()> {
     let directory = options.data_dir.clone().unwrap_or_else(|| default_folder(served));
     fs::create_dir_all(&directory)
         .with_context(|| format!("cannot create the directory {}", directory.display()))?;
-    let peers = peer_ports(&directory, count)?;
-    let clients = free_ports(&preferred(CLIENT_PORT, count), &peers).context("no free ports for clients")?;
+    let peers = peer_ports(options, &directory, count)?;
+    let clients =
+        free_ports(&preferred(options, CLIENT_PORT, count), &peers).context("no free ports for clients")?;
     let settings: Result<Vec<_>> =
         (0..count).map(|i| settings(options, served, &directory, i, &peers, &clients)).collect();
     let settings = settings?;
-    let proxy_port = free_ports(&[PROXY_PORT], &[&peers[..], &clients].concat())?[0];
+    let proxy_port = free_ports(&preferred(options, PROXY_PORT, 1), &[&peers[..], &clients].concat())?[0];
     let greeting = Hints {
         settings: &settings[0],
         directory: &directory,
@@ -194,7 +199,7 @@ fn default_folder(served: &ServedProtocol) -> PathBuf {
 }
 
 /// The peer ports: those of the first run, or free ones, which are then stored.
-fn peer_ports(directory: &Path, count: usize) -> Result<Vec<u16>> {
+fn peer_ports(options: &Options, directory: &Path, count: usize) -> Result<Vec<u16>> {
     let file = directory.join(PORTS_FILE);
     match fs::read_to_string(&file) {
         Ok(text) => {
@@ -220,8 +225,8 @@ fn peer_ports(directory: &Path, count: usize) -> Result<Vec<u16>> {
             Ok(ports)
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let ports =
-                free_ports(&preferred(PEER_PORT, count), &[]).context("no free ports for the members")?;
+            let ports = free_ports(&preferred(options, PEER_PORT, count), &[])
+                .context("no free ports for the members")?;
             let text = ports.iter().map(u16::to_string).collect::<Vec<_>>().join(" ");
             fs::write(&file, text + "\n").with_context(|| format!("cannot write {}", file.display()))?;
             Ok(ports)
@@ -307,5 +312,6 @@ fn arguments(options: &Options) -> Vec<String> {
         ("log-level", options.log_level.clone()),
     ];
     let given = own.into_iter().filter_map(|(flag, value)| Some((flag, value?)));
-    given.chain(options.flags.0.clone()).flat_map(|(flag, value)| [format!("--{flag}"), value]).collect()
+    let words = given.chain(options.flags.0.clone()).flat_map(|(flag, value)| [format!("--{flag}"), value]);
+    words.chain(options.any_ports.then(|| "--any-ports".to_owned())).collect()
 }

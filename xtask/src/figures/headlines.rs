@@ -179,19 +179,18 @@ fn side_by_side(data: &Data<'_>, columns: &[Column], figures: &[Figure]) -> Resu
 }
 
 fn peak_rates(data: &Data<'_>) -> Result<String> {
-    let mut table = Table::new("a second", &["Synod", "etcd", "ratio", "ratio to c7cbf02"]);
-    let mut row = |title: &str, synod: Samples, etcd: Samples, older: Samples| {
+    let mut table = Table::new("a second", &["Synod", "etcd", "ratio"]);
+    let mut row = |title: &str, synod: Samples, etcd: Samples| {
         let to_etcd = rounded(synod.ratio_to(&etcd));
-        let to_older = rounded(synod.ratio_to(&older));
-        table.row(title, &[synod.with_range(), etcd.with_range(), to_etcd, to_older]);
+        table.row(title, &[synod.with_range(), etcd.with_range(), to_etcd]);
     };
     for (title, load) in PEAK_LOADS {
         // A server's only run has the rate of every turn.
         let turns = |server| anyhow::Ok(Samples::of(&data.runs("peak", server)?[0][format!("{load}: rate")]));
-        row(title, turns("synod")?, turns("etcd")?, turns("older")?);
+        row(title, turns("synod")?, turns("etcd")?);
     }
     let h2load = |server| data.samples("h2load", server, RATE);
-    row("puts from h2load", h2load("synod")?, h2load("etcd")?, Samples::default());
+    row("puts from h2load", h2load("synod")?, h2load("etcd")?);
     Ok(table.0)
 }
 

@@ -1,6 +1,6 @@
 //! Writes the tables and charts of the figure pages, each between two markers.
 //!
-//! `docs/figures.md` is written from `docs/figures/NAME.json`, the data of `bench/measure`. A page `docs/figures/NAME.md` is written
+//! `docs/figures.md` is written from `docs/evidence/figures/NAME.json`, the data of `bench/measure`. A page `docs/evidence/figures/NAME.md` is written
 //! only if its measurement has left a result in `target/`.
 
 mod comparison;
@@ -38,7 +38,7 @@ pub(crate) fn write(workspace: &Path) -> Result<()> {
 
 /// `docs/figures.md` and its charts.
 fn main_page(workspace: &Path) -> Result<Files> {
-    let directory = workspace.join("docs/figures");
+    let directory = workspace.join("docs/evidence/figures");
     let path = workspace.join("docs/figures.md");
     let mut page = read(&path)?;
     let mut files = Files::new();
@@ -46,7 +46,7 @@ fn main_page(workspace: &Path) -> Result<Files> {
         let mut text = section.table;
         if let Some(chart) = section.chart {
             let file = format!("{}.svg", section.name);
-            text = format!("![{}](figures/{file})\n\n{text}", chart.title);
+            text = format!("![{}](evidence/figures/{file})\n\n{text}", chart.title);
             files.push((directory.join(file), chart.svg));
         }
         page = replace_section(&page, section.name, &text).with_context(|| path.display().to_string())?;
@@ -68,8 +68,13 @@ fn measured_pages(workspace: &Path) -> Result<Files> {
     }
     let mut files = Files::new();
     for (name, text) in sections {
-        let path = workspace.join(format!("docs/figures/{name}.md"));
-        let page = replace_section(&read(&path)?, name, &text).with_context(|| path.display().to_string())?;
+        let path = workspace.join(format!("docs/evidence/figures/{name}.md"));
+        let (begin, end) = markers(name);
+        let empty = format!(
+            "# Results: {name}\n\nSee [the method](../../reference/benchmarks.md).\n\n{begin}{end}\n"
+        );
+        let page = if path.exists() { read(&path)? } else { empty };
+        let page = replace_section(&page, name, &text).with_context(|| path.display().to_string())?;
         files.push((path, page));
     }
     Ok(files)
@@ -79,10 +84,13 @@ fn read(path: &Path) -> Result<String> {
     fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
 }
 
+fn markers(name: &str) -> (String, String) {
+    (format!("<!-- {name}: written by `cargo xtask figures` -->"), format!("<!-- end of {name} -->"))
+}
+
 /// The page with `text` between the markers of this name.
 fn replace_section(page: &str, name: &str, text: &str) -> Result<String> {
-    let begin = format!("<!-- {name}: written by `cargo xtask figures` -->");
-    let end = format!("<!-- end of {name} -->");
+    let (begin, end) = markers(name);
     let (head, rest) = page.split_once(&begin).with_context(|| format!("the line {begin} is missing"))?;
     let (_, tail) = rest.split_once(&end).with_context(|| format!("the line {end} is missing"))?;
     Ok(format!("{head}{begin}\n\n{}\n\n{end}{tail}", text.trim()))

@@ -37,7 +37,7 @@ const TOLERATED: [(&str, &str); 5] = [
     ("usual", "cors client-transport-security.client-cert-file client-transport-security.client-key-file"),
 ];
 
-/// Whether docs/etcd-differences.md lists that Synod treats this form of this key in another way.
+/// Whether docs/reference/etcd-differences.md lists that Synod treats this form of this key in another way.
 fn is_listed(key: &str, form: &str) -> bool {
     let is_refused = REFUSED.split(' ').any(|refused| key.ends_with(refused));
     (is_refused && matches!(form, "usual" | "float"))

@@ -1,4 +1,4 @@
-//! `docs/errors.md` explains every error message for clients, and every reason for a member not to start.
+//! `docs/reference/errors.md` explains every error message for clients, and every reason for a member not to start.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ fn root() -> PathBuf {
 }
 
 fn document() -> String {
-    fs::read_to_string(root().join("docs/errors.md")).expect("docs/errors.md")
+    fs::read_to_string(root().join("docs/reference/errors.md")).expect("docs/reference/errors.md")
 }
 
 /// The one source file whose path ends like this, in any crate.
@@ -47,7 +47,7 @@ fn every_sentence_for_clients_is_explained() {
     let sentences: Vec<_> = sentences.iter().filter(|it| it.contains(' ') && !it.contains('{')).collect();
     assert!(sentences.len() > 30, "{sentences:?}");
     let missing: Vec<_> = sentences.into_iter().filter(|it| !document.contains(it.as_str())).collect();
-    assert!(missing.is_empty(), "docs/errors.md lacks {missing:#?}");
+    assert!(missing.is_empty(), "docs/reference/errors.md lacks {missing:#?}");
 }
 
 /// Every error of the log, the folder and the member is explained. The search uses the first constant words of a
@@ -65,7 +65,7 @@ fn every_reason_not_to_start_is_explained() {
             let mut parts = constant.flat_map(|piece| piece.split([':', ';'])).map(str::trim);
             let Some(phrase) = parts.find(|part| part.contains(' ')) else { continue };
             seen += 1;
-            assert!(document.contains(phrase), "docs/errors.md lacks '{phrase}' of {ending}");
+            assert!(document.contains(phrase), "docs/reference/errors.md lacks '{phrase}' of {ending}");
         }
     }
     assert!(seen > 15, "only {seen} errors were found");

@@ -2,7 +2,7 @@
 //!
 //! The cases are known to have broken similar systems: keys, ranges, puts, transactions and leases (`requests`, `txns`,
 //! `leases`), files (`files`, `disk_full`), and flags (`flags`, `generals`). The tables have requests and expected
-//! responses word by word; [`documents`] checks that `docs/errors.md` explains the messages. After each table the
+//! responses word by word; [`documents`] checks that `docs/reference/errors.md` explains the messages. After each table the
 //! member must still run, accept a write, return it, and have logged no panic.
 //!
 //! Not covered here are watches, members, authentication, HTTP/2 and JSON syntax (see the tests of `synod-front`), and

@@ -25,9 +25,9 @@ pub(crate) use self::cluster::{Cluster, Member, TIMING, free_ports};
 pub(crate) use self::process::{Process, SYNOD, ended, quiet, synod};
 pub(crate) use self::wait::{PATIENCE, eventually, until};
 
-/// Compares what a command printed with the page that is committed in `docs/papers`.
+/// Compares what a command printed with the page that is committed in `docs/evidence/papers`.
 pub(crate) fn is_the_page(name: &str, printed: &[u8]) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/papers").join(name);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/evidence/papers").join(name);
     assert_recorded(&path, &String::from_utf8_lossy(printed));
 }
 

@@ -8,7 +8,7 @@ use synod_rig::Program;
 use super::chains::{Case, directory};
 use crate::common::{SYNOD, etcd_directory};
 
-/// The chains that etcd admits and Synod refuses. docs/etcd-differences.md has the reasons.
+/// The chains that etcd admits and Synod refuses. docs/reference/etcd-differences.md has the reasons.
 const STRICTER: &[&str] = &[
     "leaf: CA:FALSE with pathlen",
     "leaf: critical CRL distribution point",

@@ -2,7 +2,7 @@
 //!
 //! `{"process":1,"start":5,"end":9,"request":{"put":{"key":"a","value":"1"}},"reply":{"revision":2}}`. Requests
 //! are named after etcd's: `range`, `put`, `delete`, `txn`, `lease_grant`, `lease_revoke`, `keep_alive`,
-//! `compact`, `other`. Fields that a reply lacks are not checked. `docs/history-format.md` lists every field.
+//! `compact`, `other`. Fields that a reply lacks are not checked. `docs/reference/history-format.md` lists every field.
 
 use super::fields;
 use super::form::{Form, Malformed, datum};

@@ -1,4 +1,4 @@
-//! Our own format: JSON lines, one operation each, which stream. `docs/history-format.md` describes it for
+//! Our own format: JSON lines, one operation each, which stream. `docs/reference/history-format.md` describes it for
 //! people.
 //!
 //! `{"process":0,"f":"write","key":"x","value":4,"start":0,"end":10}`: process, function, key, value and times,

@@ -5,7 +5,7 @@
 //! | `edn` | Jepsen, Knossos, Elle and Porcupine's key-value logs: event maps in EDN | `{:process 0, :type :invoke, :f :read, :value nil}` |
 //! | `events` | the same events in JSON, as elle-cli takes them | `{"type":"invoke","f":"txn","value":[["r","x",null]],"process":0}` |
 //! | `jepsen-log` | Jepsen's text log, and its `history.txt` | `INFO  jepsen.util - 0 :invoke :read nil` |
-//! | `synod` | our JSON lines, one operation each (`docs/history-format.md`) | `{"process":0,"f":"write","key":"x","value":4,"start":0,"end":10}` |
+//! | `synod` | our JSON lines, one operation each (`docs/reference/history-format.md`) | `{"process":0,"f":"write","key":"x","value":4,"start":0,"end":10}` |
 //! | `cases` | objects that hold a whole history each, perhaps many in a file | `{"id":0,"initial_value":0,"ops":[..]}` |
 //! | `robustness` | etcd robustness' `operations.json` and `watch.json` | `{"ClientId":1,"Input":{..},"Call":5,"Output":{..},"Return":9}` |
 //! | `dbcop` | dbcop's sessions of transactions | `{"params":{..},"data":[[{"events":[..],"success":true}]]}` |

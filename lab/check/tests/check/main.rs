@@ -14,6 +14,7 @@ mod page;
 mod pieces;
 mod planted;
 mod readings;
+mod textbook;
 mod transactions;
 mod watches;
 mod workloads;

@@ -63,7 +63,10 @@ pub(super) fn nines(runs: &[LongRunResult; 2]) -> Answer {
     let describe = |year: &LongRunResult| {
         let faults = counted(year.causes.values().sum::<u32>(), "fault");
         if year.outages.is_empty() {
-            return format!("{faults} in a simulated year caused no outage longer than {:?}.", year::LIMIT);
+            return format!(
+                "{faults} in a simulated year caused no outage longer than {} ms.",
+                year::LIMIT.as_millis()
+            );
         }
         let down = year.seconds_down();
         let count = nines::count(1.0 - down / YEAR.as_secs_f64());

@@ -94,7 +94,9 @@ fn mine(seed: u64, spacing: Duration) -> Result<Capacity> {
                 .blocks_down_from(height)
                 .max_by_key(|block| block.bytes())
                 .context("no block is kept")?;
-            let seconds = cluster.now.since(Time::ZERO).as_secs_f64() / height as f64;
+            // Rounded as it is printed, so that a reader can repeat the division.
+            let seconds =
+                (cluster.now.since(Time::ZERO).as_secs_f64() / height as f64 * 100.0).round() / 100.0;
             return Ok(Capacity { transactions: fullest.batch.len(), bytes: fullest.bytes(), seconds });
         }
         cluster.now = replica.deadline().context("the miner is idle")?.max(cluster.now);

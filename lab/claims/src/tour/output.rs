@@ -22,7 +22,9 @@ fn wrap(prefix: &str, text: &str) -> String {
     let mut lines = Vec::<String>::new();
     for word in text.split(' ') {
         match lines.last_mut() {
-            Some(line) if prefix.len() + line.len() + word.len() < COLUMNS => line.extend([" ", word]),
+            Some(line) if word.starts_with('%') || prefix.len() + line.len() + word.len() < COLUMNS => {
+                line.extend([" ", word])
+            }
             _ => lines.push(word.to_owned()),
         }
     }

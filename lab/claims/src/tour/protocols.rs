@@ -190,7 +190,7 @@ pub(super) fn pbft(runs: &[Ending; 2]) -> Answer {
             Some(log) => format!("all applied \"{}\"", log.join("\", then \"")),
         };
         let primary =
-            run.leader.map(|leader| format!(", with {leader:?} as their new primary")).unwrap_or_default();
+            run.leader.map(|leader| format!(", with {leader:?} as their primary")).unwrap_or_default();
         format!("{lies}the {} {applied}{primary}.", counted(run.logs.len(), "other replica"))
     };
     Answer {

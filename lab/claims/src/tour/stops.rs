@@ -68,7 +68,7 @@ pub(super) static STOPS: &[Stop] = &[
         background: "Two box offices sell seats for the same show. Each sale reads the number of free seats and \
             lowers it, so overlapping sales conflict unless something puts them into one order.",
         question: "Does ordering the sales keep a seat from being sold twice?",
-        deeper: "synod tickets",
+        deeper: "synod tickets --seats 200 --seeds 10",
         lesson: "causal/two-cinemas";
         agreement::sell_seats => agreement::cinemas
     },

@@ -1,4 +1,4 @@
-//! The requests that clients send, and their form in a history (docs/history-format.md).
+//! The requests that clients send, and their form in a history (docs/reference/history-format.md).
 
 use bytes::Bytes;
 use prost::Message;

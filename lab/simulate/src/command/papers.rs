@@ -24,7 +24,7 @@ use synod_store_sim::protocols::{Plan, RAFT};
 #[derive(Args)]
 pub(crate) struct Options {
     /// The folder
-    #[arg(long, default_value = "docs/papers")]
+    #[arg(long, default_value = "docs/evidence/papers")]
     into: PathBuf,
 
     /// Elections for each curve

@@ -1,4 +1,4 @@
-//! Writes the clients' history as a file for `synod check` (docs/history-format.md).
+//! Writes the clients' history as a file for `synod check` (docs/reference/history-format.md).
 //!
 //! With a total order of final decisions the lines use the model of etcd's store, including revisions.
 //! Otherwise each key is a register, and the clocks of different processes are not compared: a write of two

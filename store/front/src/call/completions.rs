@@ -7,7 +7,7 @@
 //!
 //! Writes take the same way, because a future, a channel and a wake-up for each are a fifth of a leader's work per put:
 //! the command waits at the node with the id of its call, and its outcome returns through this queue
-//! (`docs/decisions.md`).
+//! (`docs/reference/decisions.md`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;

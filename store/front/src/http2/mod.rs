@@ -1,7 +1,7 @@
 //! HTTP/2 for the client port (RFC 9113): a connection, its streams and their calls in one task.
 //!
 //! A general library has a task per stream, a header map per request and boxed bodies for responses, which was most of
-//! the cost of a put (`docs/decisions.md`). Here the connection's task polls everything:
+//! the cost of a put (`docs/reference/decisions.md`). Here the connection's task polls everything:
 //!
 //! | file | what |
 //! |---|---|

@@ -1,0 +1,91 @@
+//! Histories in textbook notation: the shipped examples, the spellings of different books, and mistakes.
+
+use synod_check::budget::Budget;
+use synod_check::formats::{ImportError, Options, read_all};
+use synod_check::history::History;
+use synod_check::ladder;
+use synod_check::verdict::Level::{Causal, Eventual, Linearizable, Pram, Sequential};
+
+fn read(text: &str) -> Result<History, ImportError> {
+    read_all(text.as_bytes(), "book", &Options::default()).map(|mut all| all.remove(0))
+}
+
+/// Yes, no or unknown for linearizable, sequential, causal, PRAM and eventual.
+fn verdicts(text: &str) -> String {
+    let report = ladder::check(&read(text).expect(text), &Budget::default());
+    let letter = |level| report.decided(level).map_or('?', |holds| if holds { 'y' } else { 'n' });
+    [Linearizable, Sequential, Causal, Pram, Eventual].map(letter).iter().collect()
+}
+
+#[test]
+fn each_example_has_the_levels_of_its_name() {
+    let examples = [
+        ("linearizable", "yyyyy"),
+        ("linearizable-overlap", "yyyyy"),
+        ("sequential", "?yyyy"),
+        ("sequential-not-linearizable", "nyyyy"),
+        ("causal", "nnyyn"),
+        ("causal-not-sequential", "nnyyy"),
+        ("pram-not-causal", "nnnyn"),
+        ("eventual", "nnnny"),
+        ("eventual-not-causal", "nnnny"),
+        ("not-eventual", "nyyyn"),
+    ];
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/histories/textbook");
+    assert_eq!(std::fs::read_dir(directory).expect("the examples").count(), examples.len());
+    for (name, expected) in examples {
+        assert_eq!(
+            verdicts(&std::fs::read_to_string(format!("{directory}/{name}.txt")).expect(name)),
+            expected,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn all_spellings_give_the_same_operations() {
+    let operations = |text| {
+        let history = read(text).expect(text);
+        let all: Vec<_> =
+            history.operations.iter().map(|it| (it.process, it.key, &it.call, &it.outcome)).collect();
+        format!("{all:?} from {:?}", history.initial)
+    };
+    let plain = operations("P1: write(x,-3) -> read(y,0)\nP2: read(x,-3)");
+    for text in [
+        "\u{feff}#title\r\n\r\n P1 : Write( x , -3 )->Read(y, 0) // why\r\nP2:\tREAD(x,-3).\r\n",
+        "P1: W(x)a R(y)0\rP2:      R(x)a",
+        "P1：写（x，３）→ 读（y，0）\nP2：读（x，3）",
+        "- Client A: w1(x=1), r1(y)=0\n- Client B: r₂(x) -> 1",
+        "```\nP1: put(x, “a b”)\nP1: get(y): 0; P2: get(x,'a b')\n```",
+        "Initial: 9\nP1: w(x,1) r(y,9)\nP2: r(x,1)",
+        "P1: w(x,1)@1, r(y,0)@2-3\nP2: r(x,1) [4..5]",
+    ] {
+        assert_eq!(operations(text), plain, "{text}");
+    }
+    assert_eq!(verdicts("P1: W(x)a\nP2: R(x)NIL R(x)a"), "?yyyy");
+}
+
+#[test]
+fn intervals_that_touch_do_not_overlap() {
+    assert_eq!(verdicts("P1: w(x,1)[0,2]\nP2: r(x,0)[1,3]"), "yyyyy");
+    assert!(verdicts("P1: w(x,1)[0,1]\nP2: r(x,0)[1,2]").starts_with("ny"));
+    assert!(verdicts("P1: w(x,1)[0,1] r(x,0)[1,2]").starts_with("nn"));
+}
+
+#[test]
+fn mistakes_are_named_with_their_place() {
+    for (text, expected) in [
+        ("P1: w(x,1)\nP2: r(x) -> w(y,1)", "line 2, column 5: expected write(KEY,VALUE) or read(KEY,VALUE)"),
+        ("P1: w(x,1) cas(x,1,2)", "column 12: expected write("),
+        ("P1: w(x,1", "expected write("),
+        ("Figure 3\nP1: w(x,1)", "line 1, column 1: expected a process"),
+        ("P1: w(x,1)[0,1] r(x,1)", "times for every operation"),
+        ("P1: w(x,1)[0,5] r(x,1)[3,9]", "a start after the previous"),
+        ("P1: w(x,1)[5,1]", "an end that is not before"),
+        ("P1: w(x,1)@0.5", "whole numbers"),
+        ("initial: x=1\nP1: r(x,1)", "one value for all keys"),
+    ] {
+        let error = read(text).expect_err(text).to_string();
+        assert!(error.contains(expected), "{text}: {error}");
+    }
+}
