@@ -5,13 +5,14 @@
 //! within the limits. The checker itself is a library without clock or terminal; this crate adds both.
 
 use std::fs::File;
-use std::io::{BufReader, IsTerminal, Read, Write};
+use std::io::{BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use synod_chart::progress;
 use synod_check::assessment::{Assessment, Recording, Requirement};
 use synod_check::budget::{Budget, Watcher};
 use synod_check::formats::{Format, Keys, Mapping, Options, Reader, Robustness};
@@ -221,6 +222,7 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn unusable(&mut self, file: &Path, why: &dyn std::fmt::Display) {
+        progress::clear();
         eprintln!("{}: {why}", file.display());
         self.status = self.status.max(Status::Unusable);
     }
@@ -235,6 +237,10 @@ impl Run<'_> {
             }
         };
         let input = BufReader::with_capacity(1 << 16, input);
+        // Standard input may be typed.
+        if file.is_file() {
+            progress::step(0, 1, &format!("{name}: reading"));
+        }
         if let Err(error) = reader.read(input, name, &mut |recording| self.history(recording)) {
             self.unusable(file, &error);
         }
@@ -286,7 +292,7 @@ impl Run<'_> {
             watcher: &terminal,
         };
         let assessment = Assessment::of(recording, &budget);
-        terminal.clear();
+        progress::clear();
         if let Some(required) = self.args.require {
             if let Requirement::Guarantee(guarantee) = required
                 && assessment.guarantee(guarantee).is_none()
@@ -338,35 +344,18 @@ fn numbered(page: &Path, number: usize) -> PathBuf {
 /// Memory of the command without any search state; the limit applies to the whole.
 const OWN_BYTES: usize = 12 << 20;
 
-/// A clock, and a progress line if standard error is a terminal.
+/// A clock, and progress on standard error.
 struct Terminal {
     start: Instant,
     name: String,
-    shown: Option<Mutex<Shown>>,
+    /// The time of the last step, in tenths of a second.
+    shown_at: AtomicU64,
 }
-
-struct Shown {
-    at: Duration,
-    something: bool,
-}
-
-/// The interval of progress lines, and the delay of the first.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Terminal {
     fn new(name: &str) -> Terminal {
-        let shown = std::io::stderr()
-            .is_terminal()
-            .then(|| Mutex::new(Shown { at: PROGRESS_INTERVAL, something: false }));
-        Terminal { start: Instant::now(), name: name.to_string(), shown }
-    }
-
-    fn clear(&self) {
-        if let Some(Ok(shown)) = self.shown.as_ref().map(Mutex::lock)
-            && shown.something
-        {
-            eprint!("\r\x1b[K");
-        }
+        progress::step(0, 1, &format!("{name}: checking"));
+        Terminal { start: Instant::now(), name: name.to_string(), shown_at: AtomicU64::new(0) }
     }
 }
 
@@ -376,13 +365,10 @@ impl Watcher for Terminal {
     }
 
     fn progress(&self, phase: &str, done: u64, all: u64) {
-        let Some(Ok(mut shown)) = self.shown.as_ref().map(Mutex::lock) else { return };
-        let now = self.now();
-        if now < shown.at {
-            return;
+        // It is called for every key, so most calls must be cheap.
+        let tenths = (self.now().as_millis() / 100) as u64;
+        if done < all && self.shown_at.swap(tenths, Relaxed) != tenths {
+            progress::step(done as usize, all as usize, &format!("{}: {phase}", self.name));
         }
-        *shown = Shown { at: now + PROGRESS_INTERVAL, something: true };
-        let percent = done.saturating_mul(100).checked_div(all).unwrap_or(0);
-        eprint!("\r\x1b[K{}: {phase} {percent}% ({done} of {all}, {} s)", self.name, now.as_secs());
     }
 }

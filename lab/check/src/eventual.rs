@@ -76,6 +76,13 @@ pub(crate) fn check_with_final_reads(
         }),
         None => match disagreement(history, &rests(history)) {
             None => Verdict::holds(),
+            // A recorded run ends at rest. An exercise need not, so its reads may precede the writes.
+            Some(_) if history.is_exercise() && history.clock == Clock::PerProcess => {
+                Verdict::Unknown(Exhausted {
+                    limit: Limit::NoSharedClock,
+                    progress: "last reads differ, but without times they may precede a write".to_string(),
+                })
+            }
             Some([one, other]) => Verdict::Violated(Evidence {
                 operations: vec![one.min(other), one.max(other)],
                 cycle: Vec::new(),

@@ -344,6 +344,11 @@ impl History {
         }
     }
 
+    /// Whether a person wrote it in textbook notation, instead of recording it from a run.
+    pub(crate) fn is_exercise(&self) -> bool {
+        self.format == "textbook"
+    }
+
     /// A history without operations.
     pub fn empty(name: impl Into<String>, format: &'static str, model: ModelKind) -> History {
         let mut values = Table::default();

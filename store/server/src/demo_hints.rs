@@ -71,16 +71,12 @@ impl fmt::Display for Hints<'_> {
         let row = &self.settings.protocol.row;
         let count = self.clients.len();
         let survives = match (row.losses_max)(count) {
-            0 => "needs all of them".to_owned(),
+            0 => "tolerates no failure".to_owned(),
             1 => "survives the loss of any one".to_owned(),
             many => format!("survives the loss of any {many}"),
         };
-        let plural = if count == 1 { "" } else { "s" };
-        writeln!(
-            f,
-            "\n{count} member{plural} of one cluster run in this process; it {survives}.\n{}.\n",
-            row.about
-        )?;
+        let members = if count == 1 { "member runs" } else { "members run" };
+        writeln!(f, "\n{count} {members} in this process; the cluster {survives}.\n{}.\n", row.about)?;
         let endpoints: Vec<_> = self.clients.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         writeln!(f, "  clients   http://{}", endpoints.join("  http://"))?;
         writeln!(f, "  data      {}\n", self.directory.display())?;

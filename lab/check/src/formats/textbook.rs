@@ -120,7 +120,7 @@ impl<'a> Cursor<'a> {
             return Some(Datum::text(&self.advance(length + 2)[1..=length]));
         }
         let word = self.word()?;
-        if ["nil", "null", "⊥", "∅"].iter().any(|nil| word.eq_ignore_ascii_case(nil)) {
+        if ["nil", "null", "none", "⊥", "∅"].iter().any(|nil| word.eq_ignore_ascii_case(nil)) {
             return Some(Datum::Nil);
         }
         Some(word.parse().map_or_else(|_| Datum::text(word), Datum::Int))
@@ -188,7 +188,7 @@ impl<'a> Access<'a> {
         if times.is_some_and(|(start, end)| end < start) {
             return Err(at.expected("an end that is not before the start"));
         }
-        while line.eat(&ARROWS) || line.eat(&[",", ";", "."]) {}
+        while line.eat(&ARROWS) || line.eat(&[",", ";", ".", "|", "-"]) {}
         Ok(Access { at, function, key, value, times })
     }
 }

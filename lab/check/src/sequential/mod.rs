@@ -17,6 +17,7 @@
 mod search;
 mod witness;
 
+use crate::brute;
 use crate::budget::Budget;
 use crate::causal::order::{Readers, View};
 use crate::causal::saturate::{Ending, Rules};
@@ -25,7 +26,7 @@ use crate::causal::{Analysis, convergence, holds, unfold, weak_causal};
 use crate::explain::shrink;
 use crate::history::{Clock, History};
 use crate::reads_from::{Op, ReadsFrom, Undecidable};
-use crate::verdict::{Exhausted, Limit, Verdict, Witness};
+use crate::verdict::{Evidence, Exhausted, Level, Limit, Verdict, Witness};
 
 /// What the steps found out.
 enum Judgement {
@@ -52,6 +53,9 @@ pub fn check(history: &History, budget: &Budget) -> (Verdict, String) {
     let reads_from = match ReadsFrom::of(history) {
         Ok(reads_from) => reads_from,
         Err(reason) => {
+            if let Some(verdict) = of_exercise(history) {
+                return (verdict, "all orders".to_string());
+            }
             let limit = match reason {
                 Undecidable::Ambiguous { .. } => Limit::AmbiguousReads,
                 _ => Limit::Unsupported,
@@ -82,6 +86,23 @@ pub fn check(history: &History, budget: &Budget) -> (Verdict, String) {
             (Verdict::Violated(evidence), step.to_string())
         }
     }
+}
+
+/// A textbook's exercise often writes a value twice, and is small enough to try all orders. Recorded histories are left
+/// out: they may have many small keys, and unknown outcomes.
+fn of_exercise(history: &History) -> Option<Verdict> {
+    if !history.is_exercise() {
+        return None;
+    }
+    Some(match brute::holds(history, Level::Sequential)? {
+        true => Verdict::holds(),
+        false => Verdict::Violated(Evidence {
+            operations: (0..history.operations.len() as u32).collect(),
+            reason: "every order of the operations was tried and none explains the reads".to_string(),
+            sufficient: true,
+            ..Evidence::default()
+        }),
+    })
 }
 
 /// Whether a history violates sequential consistency. For tests and for shrinking: no evidence is prepared.
@@ -143,10 +164,8 @@ fn judge(reads_from: &ReadsFrom, clock: Option<&[u64]>, budget: &Budget) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::brute;
     use crate::causal::order::Extra;
     use crate::generate::{Random, tiny};
-    use crate::verdict::Level;
 
     /// The search alone, without saturation before it, agrees with the definition: so what it learns is true.
     #[test]

@@ -24,9 +24,9 @@ fn each_example_has_the_levels_of_its_name() {
         ("linearizable-overlap", "yyyyy"),
         ("sequential", "?yyyy"),
         ("sequential-not-linearizable", "nyyyy"),
-        ("causal", "nnyyn"),
+        ("causal", "nnyy?"),
         ("causal-not-sequential", "nnyyy"),
-        ("pram-not-causal", "nnnyn"),
+        ("pram-not-causal", "nnny?"),
         ("eventual", "nnnny"),
         ("eventual-not-causal", "nnnny"),
         ("not-eventual", "nyyyn"),
@@ -63,6 +63,18 @@ fn all_spellings_give_the_same_operations() {
         assert_eq!(operations(text), plain, "{text}");
     }
     assert_eq!(verdicts("P1: W(x)a\nP2: R(x)NIL R(x)a"), "?yyyy");
+}
+
+#[test]
+fn repeated_values_leave_sequential_consistency_decidable() {
+    assert_eq!(verdicts("A: w(flag,1) w(flag,0)\nB: r(flag,1) r(flag,0)"), "?yyyy");
+    assert!(verdicts("A: w(flag,1) w(flag,0)\nB: r(flag,1) r(flag,0) r(flag,1)").starts_with("nn"));
+}
+
+/// With suitable times this history is linearizable.
+#[test]
+fn last_reads_without_times_refute_nothing() {
+    assert_eq!(verdicts("A: r(k,None) | B: W(k)a--R(k)a"), "?yyy?");
 }
 
 #[test]

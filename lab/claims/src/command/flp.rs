@@ -192,7 +192,7 @@ pub(crate) fn picture(found: &[(&str, Result<Lasso, NotFound>)]) -> String {
         let (processes, rows) = (lasso.inputs.len(), steps.len() as f64);
         // The messages' texts take the width of five processes.
         let x = Axis::linear(0.6..processes as f64 + 5.0)
-            .ticks((1..=processes).map(|id| (id as f64, format!("p{id}"))));
+            .ticks((1..=processes).map(|id| (id as f64, format!("n{id}"))));
         let size = (340.0, 17.0 * rows + 30.0);
         let mut chart =
             Chart::new("the last messages before the loop, and the loop", size, x, Axis::linear(rows..0.0));
@@ -206,7 +206,8 @@ pub(crate) fn picture(found: &[(&str, Result<Lasso, NotFound>)]) -> String {
         let subtitle = format!("inputs {}; loop of {} messages", inputs.join(", "), lasso.cycle.len());
         Some(page::card(name, &subtitle, &chart))
     });
-    let caption = "Messages in delivery order, from the top. The shaded part repeats forever with higher round numbers.";
+    let caption = "Messages in delivery order, from the top. The shaded part repeats forever with higher round numbers. \
+         In Paxos, b5n2 is ballot 5 of n2, and @1 is the slot to be decided; a value chosen for a later slot must wait for it.";
     page::figure(&page::grid(340, cards), caption, &[])
 }
 

@@ -32,7 +32,10 @@ pub(super) fn race(seed: u64) -> Result<[Attacks; 2]> {
 pub(super) fn finality(runs: &[Attacks; 2]) -> Answer {
     let setups = ["Six confirmations", "One confirmation"];
     let describe = |Attacks { won, expected }: &Attacks| {
-        format!("the attacker undid {won} of {}; theory predicts {expected:.0}.", counted(RACES, "payment"))
+        format!(
+            "the attacker undid {won} of {}; Rosenfeld's formula predicts {expected:.0}.",
+            counted(RACES, "payment")
+        )
     };
     Answer {
         is_yes: runs[0].won < runs[1].won,

@@ -16,7 +16,7 @@ mod scene;
 mod stops;
 
 use std::fs::File;
-use std::io::Write as _;
+use std::io::{self, Write as _, stdout};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -52,6 +52,9 @@ pub struct Options {
 pub fn run(options: &Options) -> ExitCode {
     let Err(error) = tour(options) else { return ExitCode::SUCCESS };
     progress::clear();
+    if error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::BrokenPipe) {
+        return ExitCode::SUCCESS;
+    }
     eprintln!("synod tour: {error:#}");
     ExitCode::from(2)
 }
@@ -66,8 +69,8 @@ fn tour(options: &Options) -> anyhow::Result<()> {
     };
     let Some(path) = &options.html else {
         for (done, stop) in stops.iter().enumerate() {
-            print!("{}", output::question(stop));
-            println!("{}", output::answer(stop, &visit((done, stop))?));
+            write!(stdout(), "{}", output::question(stop))?;
+            writeln!(stdout(), "{}", output::answer(stop, &visit((done, stop))?))?;
         }
         return Ok(());
     };
@@ -76,20 +79,22 @@ fn tour(options: &Options) -> anyhow::Result<()> {
     let answers: Vec<_> = stops.iter().enumerate().map(visit).collect::<Result<_, _>>()?;
     let page = output::page(&stops, &answers, options.seed, options.playground.as_deref());
     file.write_all(page.as_bytes()).with_context(failed)?;
-    println!("{}", path.display());
+    writeln!(stdout(), "{}", path.display())?;
     Ok(())
 }
 
 fn choose(topics: &[String]) -> anyhow::Result<Vec<&'static Stop>> {
-    if topics.is_empty() {
+    if topics.is_empty() || topics == ["all"] {
         return Ok(STOPS.iter().collect());
     }
     // `synod tour proof of work` is one topic.
-    if let Some(stop) = Stop::named(&topics.join(" ")) {
-        return Ok(vec![stop]);
+    let mut stops = Stop::about(&topics.join(" "));
+    if stops.is_empty() {
+        for topic in topics {
+            let found = Stop::about(topic);
+            anyhow::ensure!(!found.is_empty(), "there is no topic `{topic}`\n\n{}", output::topics());
+            stops.extend(found);
+        }
     }
-    let named = |topic: &String| {
-        Stop::named(topic).with_context(|| format!("there is no topic `{topic}`\n\n{}", output::topics()))
-    };
-    topics.iter().map(named).collect()
+    Ok(stops)
 }

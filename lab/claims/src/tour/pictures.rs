@@ -24,7 +24,10 @@ pub(super) fn bars<const N: usize>(title: &str, names: [&str; N], values: [f64; 
     for (row, value) in values.into_iter().enumerate() {
         let top = row as f64;
         chart.bar(Color::Blue, 0.0..value, top + 0.2..top + 0.8);
-        chart.label((value, top + 0.5), format!("{value:.2}").trim_end_matches('0').trim_end_matches('.'));
+        chart.label(
+            (value, top + 0.5),
+            format!("{:.2}", value.abs()).trim_end_matches('0').trim_end_matches('.'),
+        );
     }
     page::card(title, "", &chart)
 }

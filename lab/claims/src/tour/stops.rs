@@ -31,16 +31,17 @@ impl Stop {
         1 + STOPS.iter().take_while(|stop| stop.topic != self.topic).count()
     }
 
-    /// The stop with this name or number, or the only one whose terms contain it.
-    pub(super) fn named(name: &str) -> Option<&'static Stop> {
+    /// The stop with this name or number, or else those whose terms contain it.
+    pub(super) fn about(term: &str) -> Vec<&'static Stop> {
         let plain = |text: &str| text.to_lowercase().replace(|letter: char| !letter.is_alphanumeric(), "");
-        let name = plain(name);
-        STOPS.iter().find(|stop| stop.topic == name || stop.number().to_string() == name).or_else(|| {
-            let mut found = STOPS
-                .iter()
-                .filter(|stop| plain(stop.title).contains(&name) || plain(stop.chinese).contains(&name));
-            found.next().filter(|_| found.next().is_none())
-        })
+        let name = plain(term);
+        if let Some(stop) = STOPS.iter().find(|stop| stop.topic == name || stop.number().to_string() == term)
+        {
+            return vec![stop];
+        }
+        let has_term =
+            |stop: &&Stop| [stop.title, stop.chinese].iter().any(|terms| plain(terms).contains(&name));
+        STOPS.iter().filter(|_| !name.is_empty()).filter(has_term).collect()
     }
 }
 
@@ -68,7 +69,7 @@ pub(super) static STOPS: &[Stop] = &[
         background: "Two box offices sell seats for the same show. Each sale reads the number of free seats and \
             lowers it, so overlapping sales conflict unless something puts them into one order.",
         question: "Does ordering the sales keep a seat from being sold twice?",
-        deeper: "synod tickets --seats 200 --seeds 10",
+        deeper: "synod tickets --seats 200 --seeds 3",
         lesson: "causal/two-cinemas";
         agreement::sell_seats => agreement::cinemas
     },
@@ -93,7 +94,7 @@ pub(super) static STOPS: &[Stop] = &[
             between its request and its reply. Below, keys start at 0, and [start,end] is in \
             milliseconds.",
         question: "Does a linearizable read see a finished write, even at a replica that lags?",
-        deeper: "synod contract --protocol raft",
+        deeper: "echo 'P1: w(x,1)[0,3]; P2: r(x,0)[5,6]' | synod check --explain -",
         lesson: "raft/read-index";
         levels::read_after_write => levels::linearizable
     },
@@ -104,7 +105,7 @@ pub(super) static STOPS: &[Stop] = &[
         background: "All operations fit into one order that keeps each client's own order. That order may \
             contradict the clock. Here each of two clients writes one key, and then reads the other's.",
         question: "Can a history with a stale read still be sequentially consistent?",
-        deeper: "echo 'P1: w(x,1) r(y,0); P2: w(y,1) r(x,0)' | synod check --explain -",
+        deeper: "echo 'P1: w(x,1) r(y,0); P2: w(y,1) r(x,0)' | synod check -",
         lesson: "raft/sequential";
         levels::read_each_other => levels::sequential
     },
@@ -133,13 +134,13 @@ pub(super) static STOPS: &[Stop] = &[
     },
     stop! {
         topic: "replication",
-        title: "Synchronous and asynchronous replication",
+        title: "Primary-backup: synchronous and asynchronous replication",
         chinese: "同步复制、异步复制、主从复制",
         background: "A primary copies each write to its backups, either before it acknowledges the write \
             (synchronous) or afterwards (asynchronous). Here the primary is cut off after five of ten \
             writes, and then crashes.",
         question: "Can asynchronous replication lose an acknowledged write?",
-        deeper: "synod cap --protocol primary-backup --members 5",
+        deeper: "synod window --protocol primary-backup-async --seconds 3",
         lesson: "primary-backup-async/lost-window";
         replication::lose_the_primary => replication::losses
     },
@@ -185,7 +186,7 @@ pub(super) static STOPS: &[Stop] = &[
         background: "During a network partition (P), a store cannot be both linearizable (consistent, C) and \
             answer at every running member (available, A). Here two of five members are cut off.",
         question: "Does Raft keep answering on every side of a partition?",
-        deeper: "synod cap --protocol raft",
+        deeper: "synod cap --protocol raft --members 5",
         lesson: "raft/consistent";
         availability::partition => availability::cap
     },
@@ -203,7 +204,7 @@ pub(super) static STOPS: &[Stop] = &[
     },
     stop! {
         topic: "raft",
-        title: "Raft",
+        title: "Raft: leader election and log replication",
         chinese: "Raft 算法、领导者选举、日志复制",
         background: "In Raft, entries flow only from the leader to its followers, so voters compare a candidate's \
             log with their own. A new Multi-Paxos leader collects missing entries from its voters \
@@ -286,17 +287,19 @@ mod tests {
 
     #[test]
     fn topics_are_found_by_the_terms_that_readers_know() {
-        let topic = |name| Stop::named(name).map(|stop| stop.topic);
-        for (name, expected) in [
+        for (term, expected) in [
             ("FLP", "flp"),
             ("1", "cinemas"),
             ("Multi-Paxos", "paxos"),
             ("proof of work", "pow"),
-            ("byzantine", "generals"),
-            ("顺序一致性", "sequential"),
+            ("leader election", "raft"),
+            ("拜占庭", "generals pbft"),
+            ("1 2", ""),
+            ("", ""),
+            ("zab", ""),
         ] {
-            assert_eq!(topic(name), Some(expected));
+            let topics: Vec<&str> = Stop::about(term).iter().map(|stop| stop.topic).collect();
+            assert_eq!(topics.join(" "), expected, "{term}");
         }
-        assert_eq!(["", "0", "consistency", "zab"].map(topic), [None; 4]);
     }
 }

@@ -1,15 +1,16 @@
 //! The terminal side of a run: a progress bar, Ctrl-C, and the servers' resource usage since the end of the warm-up.
 
 use std::task::{Context, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use indicatif::{ProgressBar, ProgressStyle};
+use synod_chart::progress;
 use synod_rig::usage::{Usage, usage};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 pub(super) struct Monitor {
-    bar: ProgressBar,
+    start: Instant,
+    whole: Duration,
     pids: Vec<u32>,
     before: Option<Usage>,
     /// Installed by the first call of `look`: until then Ctrl-C ends the program as usual.
@@ -19,7 +20,7 @@ pub(super) struct Monitor {
 
 impl Drop for Monitor {
     fn drop(&mut self) {
-        self.bar.finish_and_clear();
+        progress::clear();
     }
 }
 
@@ -30,10 +31,14 @@ impl Monitor {
         pids.sort_unstable();
         pids.dedup();
         usage(&pids).map_err(|why| anyhow!("--pids: {why}"))?;
-        let style = ProgressStyle::with_template("{bar:40} {elapsed}  {msg}");
-        let bar = ProgressBar::new(whole.as_millis() as u64)
-            .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
-        Ok(Monitor { bar, pids, before: None, interrupt: None, is_interrupted: false })
+        Ok(Monitor {
+            start: Instant::now(),
+            whole,
+            pids,
+            before: None,
+            interrupt: None,
+            is_interrupted: false,
+        })
     }
 
     /// Shows the progress: `done` from 0 to 1, or the elapsed time if that is further. Returns whether to continue.
@@ -41,9 +46,8 @@ impl Monitor {
         if has_begun && self.before.is_none() && !self.pids.is_empty() {
             self.before = usage(&self.pids).ok();
         }
-        let by_count = (done * self.bar.length().unwrap_or(0) as f64) as u64;
-        self.bar.set_message(message);
-        self.bar.set_position(by_count.max(self.bar.elapsed().as_millis() as u64));
+        let share = done.max(self.start.elapsed().div_duration_f64(self.whole));
+        progress::step((share * 100.0).min(99.0) as usize, 100, &format!("done; {message}"));
         if self.interrupt.is_none() {
             self.interrupt = signal(SignalKind::interrupt()).ok();
         }
@@ -67,6 +71,7 @@ impl Monitor {
                 Some(after)
             }
             Err(why) => {
+                progress::clear();
                 eprintln!("synod bench: --pids: {why}; the servers' resource usage is unknown");
                 None
             }

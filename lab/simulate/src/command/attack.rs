@@ -188,7 +188,7 @@ fn as_page(rows: &[Row], options: &Options) -> String {
         "# An attacker's race\n\n\
          The attacker has a share q of all hashing power; the merchant waits for z confirmations. How often the payment is undone: in {trials} races\n\
          for each row (`synod simulate attack`, seed {seed}), by the exact formula (negative binomial), and by the paper's own (section 11), which takes the\n\
-         time that the honest blocks need for fixed and is too low. σ: how many standard deviations the races lie beside each. Replayed: races that were run\n\
+         time that the honest blocks need for fixed and is too low for more than a few confirmations. σ: how many standard deviations the races lie beside each. Replayed: races that were run\n\
          again with real blocks before a real replica, and those in which it took back just what the attacker had won.\n\n\
          | q | z | races | exact | σ | the paper's | σ | replayed |\n|---|---|---|---|---|---|---|---|\n"
     );

@@ -262,7 +262,9 @@ fn record(
     wishes: &RunOptions,
     path: &Path,
 ) -> anyhow::Result<()> {
+    progress::step(0, 1, "recording the run");
     let outcome = simulator.run(options.run.seed, wishes, Recorder::recording())?;
+    progress::clear();
     let filter = filter(&options.only);
     let extension = path.extension().and_then(|extension| extension.to_str());
     let content = match extension {
@@ -285,7 +287,7 @@ fn record(
         return Ok(());
     }
     std::fs::write(path, content).map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
-    eprintln!("{} happenings written to {}", outcome.happenings.len(), path.display());
+    eprintln!("{} events written to {}", outcome.happenings.len(), path.display());
     Ok(())
 }
 
@@ -296,7 +298,9 @@ fn write_history(
     wishes: &RunOptions,
     path: &Path,
 ) -> anyhow::Result<()> {
+    progress::step(0, 1, "recording the run");
     let outcome = simulator.run(options.run.seed, wishes, Recorder::default())?;
+    progress::clear();
     let model = store::history::model(outcome.level);
     let name = format!("{}, seed {}", simulator.name(), options.run.seed);
     let lines = store::lines::lines(&name, &outcome.records, model);
