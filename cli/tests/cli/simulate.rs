@@ -115,7 +115,7 @@ fn a_pass_names_its_properties() {
         ("causal", ["validity:", "convergence:", "causal delivery:"], "agreement"),
         ("pow", ["validity:", "convergence:", "no silent loss:"], "linearizability"),
     ] {
-        let said = text(&simulate(&["--protocol", protocol, "--seconds=1", "--faults=none"]).stdout);
+        let said = text(&simulate(&["--protocol", protocol, "--seconds=1", "--faults=none"]).stderr);
         assert!(named.iter().all(|name| said.contains(name)) && !said.contains(absent), "{said}");
     }
 }

@@ -201,8 +201,9 @@ fn simulate(options: &Options) -> anyhow::Result<ExitCode> {
     progress::clear();
     let report = report?;
     let code = show(&report, options.json, options.details)?;
-    if report.failures.is_empty() && !options.json {
-        print!("{properties}");
+    if report.failures.is_empty() {
+        // With the verdict: standard output is the report alone, as `merge` prints it.
+        eprint!("{properties}");
     }
     if stopped {
         eprint!("Stopped early. ");
