@@ -39,8 +39,12 @@ impl Stop {
         {
             return vec![stop];
         }
-        let has_term =
-            |stop: &&Stop| [stop.title, stop.chinese].iter().any(|terms| plain(terms).contains(&name));
+        // An English term must begin with a word: "Zab" is a protocol, not a part of "linearizability".
+        let has_term = |stop: &&Stop| {
+            let mut starts = stop.title.match_indices([' ', '-']).map(|(at, _)| at).chain([0]);
+            starts.any(|at| plain(&stop.title[at..]).starts_with(&name))
+                || plain(stop.chinese).contains(&name)
+        };
         STOPS.iter().filter(|_| !name.is_empty()).filter(has_term).collect()
     }
 }
