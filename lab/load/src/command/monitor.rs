@@ -47,7 +47,7 @@ impl Monitor {
             self.before = usage(&self.pids).ok();
         }
         let share = done.max(self.start.elapsed().div_duration_f64(self.whole));
-        progress::step((share * 100.0).min(99.0) as usize, 100, &format!("done; {message}"));
+        progress::step((share * 100.0).min(99.0) as usize, 100, &format!("of the run; {message}"));
         if self.interrupt.is_none() {
             self.interrupt = signal(SignalKind::interrupt()).ok();
         }
