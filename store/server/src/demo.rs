@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Arg, ArgMatches, Args, FromArgMatches};
-use synod_front::contract::{Call, Level};
 use synod_member::Member;
 use synod_member::config::{LogFormat, LogOutput, Settings, Values};
 use synod_member::protocol::{self, PROTOCOLS, ServedProtocol};
 
+use crate::demo_hints::Hints;
 use crate::serve::stop_on_signals;
 use crate::{keygen, logging};
 
@@ -38,6 +38,9 @@ pub struct Options {
     /// Stop the last member after five seconds, to see the others continue
     #[arg(long)]
     lose: bool,
+    /// Use any free ports instead of etcd's usual ones
+    #[arg(long)]
+    any_ports: bool,
     #[command(flatten)]
     flags: ProtocolFlags,
 }
@@ -90,6 +93,8 @@ const MEMBERS_MAX: usize = 15;
 /// etcd's default port for the first member, and those of its examples for the others.
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
+/// The default of `synod proxy`.
+const PROXY_PORT: u16 = 23790;
 const PORT_STEP: u16 = 10_000;
 const PORT_OFFSET: u16 = 10_000;
 const PORTS_FILE: &str = "peer-ports";
@@ -97,8 +102,9 @@ const PORTS_FILE: &str = "peer-ports";
 const LOST_AFTER: Duration = Duration::from_secs(5);
 
 /// The preferred ports: 2379, 22379, 32379, 42379, 52379, and any from the sixth member on.
-fn preferred(first: u16, count: usize) -> Vec<u16> {
+fn preferred(options: &Options, first: u16, count: usize) -> Vec<u16> {
     let port = |i: u16| match i {
+        _ if options.any_ports => 0,
         0 => first,
         1..=4 => first + PORT_OFFSET + PORT_STEP * i,
         _ => 0,
@@ -126,15 +132,24 @@ fn try_run(options: &Options) -> Result<()> {
     let directory = options.data_dir.clone().unwrap_or_else(|| default_folder(served));
     fs::create_dir_all(&directory)
         .with_context(|| format!("cannot create the directory {}", directory.display()))?;
-    let peers = peer_ports(&directory, count)?;
-    let clients = free_ports(&preferred(CLIENT_PORT, count), &peers).context("no free ports for clients")?;
+    let peers = peer_ports(options, &directory, count)?;
+    let clients =
+        free_ports(&preferred(options, CLIENT_PORT, count), &peers).context("no free ports for clients")?;
     let settings: Result<Vec<_>> =
         (0..count).map(|i| settings(options, served, &directory, i, &peers, &clients)).collect();
     let settings = settings?;
+    let proxy_port = free_ports(&preferred(options, PROXY_PORT, 1), &[&peers[..], &clients].concat())?[0];
+    let greeting = Hints {
+        settings: &settings[0],
+        directory: &directory,
+        clients: &clients,
+        proxy_port,
+        arguments: &arguments(options),
+    }
+    .to_string();
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let greeting = greeting(&settings[0], &directory, &clients);
         let mut members: Vec<Member> = settings.into_iter().map(Member::start).collect();
         tokio::spawn(stop_on_signals(members.iter().map(Member::stopper).collect()));
         let ready: Vec<_> = members.iter_mut().filter_map(Member::take_ready).collect();
@@ -184,7 +199,7 @@ fn default_folder(served: &ServedProtocol) -> PathBuf {
 }
 
 /// The peer ports: those of the first run, or free ones, which are then stored.
-fn peer_ports(directory: &Path, count: usize) -> Result<Vec<u16>> {
+fn peer_ports(options: &Options, directory: &Path, count: usize) -> Result<Vec<u16>> {
     let file = directory.join(PORTS_FILE);
     match fs::read_to_string(&file) {
         Ok(text) => {
@@ -210,8 +225,8 @@ fn peer_ports(directory: &Path, count: usize) -> Result<Vec<u16>> {
             Ok(ports)
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let ports =
-                free_ports(&preferred(PEER_PORT, count), &[]).context("no free ports for the members")?;
+            let ports = free_ports(&preferred(options, PEER_PORT, count), &[])
+                .context("no free ports for the members")?;
             let text = ports.iter().map(u16::to_string).collect::<Vec<_>>().join(" ");
             fs::write(&file, text + "\n").with_context(|| format!("cannot write {}", file.display()))?;
             Ok(ports)
@@ -288,39 +303,15 @@ fn settings(
     Ok(Settings::from_values(&values, "synod")?)
 }
 
-fn greeting(settings: &Settings, directory: &Path, clients: &[u16]) -> String {
-    let row = &settings.protocol.row;
-    let survives = match (row.losses_max)(clients.len()) {
-        0 => "needs all of them".to_owned(),
-        1 => "survives the loss of any one".to_owned(),
-        many => format!("survives the loss of any {many}"),
-    };
-    let (count, about) = (clients.len(), row.about);
-    let endpoints: Vec<_> = clients.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-    let (all, first) = (endpoints.join(","), &endpoints[0]);
-    // As it was started: `cargo run` puts nothing onto the PATH.
-    let synod = std::env::args().next().unwrap_or_else(|| "synod".to_owned());
-    let contract = synod_member::contract::of(settings.protocol, &settings.protocol_flags);
-    let stale = match contract.check(Call::Read, Level::Linearizable) {
-        Ok(()) => "",
-        Err(_) => " --consistency=s",
-    };
-    let patient = if contract.offer.confirmations.is_some() { " --command-timeout=2m" } else { "" };
-    format!(
-        "\n{count} member{} of one cluster run in this process; it {survives}.\n\
-         {about}.\n\
-         \n  clients   {}\n  data      {}\n\
-         \nTry, in another terminal:\n\
-         \n  export ETCDCTL_ENDPOINTS={all}\
-         \n  {synod} put{patient} greeting hello\
-         \n  {synod} get greeting{stale}\
-         \n  {synod} watch --prefix g\n\
-         \nSee the members live: http://{first}/dashboard\
-         \nStop one of them:     Ctrl-C, then {synod} demo --lose\
-         \nEvery etcd v3 client works as well.\n\
-         \nCtrl-C stops the demo and keeps its data. To start a new cluster, delete the data directory.",
-        if count == 1 { "" } else { "s" },
-        endpoints.iter().map(|endpoint| format!("http://{endpoint}")).collect::<Vec<_>>().join("  "),
-        directory.display(),
-    )
+/// The arguments that start this demo again, without `--lose`.
+fn arguments(options: &Options) -> Vec<String> {
+    let own = [
+        ("protocol", options.protocol.clone()),
+        ("members", options.members.map(|count| count.to_string())),
+        ("data-dir", options.data_dir.as_ref().map(|path| path.display().to_string())),
+        ("log-level", options.log_level.clone()),
+    ];
+    let given = own.into_iter().filter_map(|(flag, value)| Some((flag, value?)));
+    let words = given.chain(options.flags.0.clone()).flat_map(|(flag, value)| [format!("--{flag}"), value]);
+    words.chain(options.any_ports.then(|| "--any-ports".to_owned())).collect()
 }
