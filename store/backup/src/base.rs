@@ -13,70 +13,111 @@ use synod_kv::Store;
 use synod_kv::snapshot::FrozenStore;
 use synod_kv::values::Files;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::sleep;
 
-use crate::envelope::{Compression, Links};
-use crate::error::flatten;
-use crate::names::{Head, Kind, Object, PART_BYTES};
-use crate::{Bucket, Error, Position, Progress};
+use crate::bucket::size_in;
+use crate::client::RETRY_MAX;
+use crate::envelope::{Compression, Metadata};
+use crate::health::Activity;
+use crate::host::Entry;
+use crate::names::{Kind, Object, PART_BYTES};
+use crate::{Backup, Bucket, Error, Position, Progress};
 
 /// Parts of a backup's base that are in flight.
 const PARTS_MAX: usize = 3;
-/// Attempts to upload a part of a backup's base, before the base is abandoned and its state released.
-const ATTEMPTS_MAX: usize = 5;
-const RETRY: Duration = Duration::from_secs(1);
-/// Clients come first, but a base must finish under any load.
-const NICENESS: i32 = 10;
+const RETRY: Duration = Duration::from_secs(2);
 
-/// Uploads the state at the head's tip. Returns the base and its size in the bucket.
+/// A base whose parts are all in the bucket.
+#[derive(Clone)]
+pub(crate) struct Base {
+    pub(crate) object: Object,
+    /// The ID of its key.
+    pub(crate) key: Option<u64>,
+    pub(crate) metadata: Metadata,
+    /// Its own name and size, and then those of its parts.
+    pub(crate) files: Vec<(String, u64)>,
+}
+
+impl Base {
+    /// Reads its metadata, and checks it against a listing of the parts.
+    pub(crate) async fn read(bucket: &Bucket, object: Object, parts: &[Entry]) -> Result<Base, Error> {
+        let envelope = bucket.get(&object.name()).await?;
+        let mut files = vec![(object.name(), envelope.bytes)];
+        for (number, name) in object.parts().enumerate() {
+            let uploaded = envelope.metadata.part_bytes.get(number).copied();
+            let bytes = bucket.check_size(&name, size_in(parts, &name), uploaded)?;
+            files.push((name, bytes));
+        }
+        Ok(Base { object, key: envelope.key, metadata: envelope.metadata, files })
+    }
+
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.files.iter().map(|(_, bytes)| bytes).sum()
+    }
+}
+
+/// Uploads a state as the base `object`, whose size is not known yet.
 pub(crate) async fn upload(
-    bucket: Bucket,
-    head: Head,
-    links: Links,
+    backup: &Backup,
+    bucket: &Bucket,
+    mut object: Object,
+    mut metadata: Metadata,
     state: FrozenStore,
-) -> Result<(Object, u64), Error> {
-    let nonce = crate::random_id();
-    let base = |bytes| Object { run: head.run, to: head.tip, kind: Kind::Base { nonce, bytes } };
-    let (bytes, stored) = match upload_parts(&bucket, base(0), state).await {
-        Ok(sizes) => sizes,
+) -> Result<Base, Error> {
+    let (size, mut files) = match upload_parts(backup, bucket, object, state).await {
+        Ok(uploaded) => uploaded,
         Err(error) => {
             // Retention deletes what this cannot.
-            let _ = bucket.delete(bucket.names(&base(0).directory()).await.unwrap_or_default()).await;
-            sleep(RETRY).await;
+            let parts = bucket.list(&object.directory()).await.unwrap_or_default();
+            let _ = bucket.delete(parts.into_iter().map(|it| it.name)).await;
             return Err(error);
         }
     };
-    let name = base(bytes).name();
-    let sealed = bucket.seal(&name, links, &[], Compression::Usual);
-    Ok((base(bytes), stored + put(&bucket, name, sealed).await?))
-}
-
-/// Returns the size of the state, and that of its parts in the bucket.
-async fn upload_parts(bucket: &Bucket, base: Object, state: FrozenStore) -> Result<(u64, u64), Error> {
-    let ((sender, mut parts), (done, written)) = (mpsc::channel(1), oneshot::channel());
-    let mut writer = PartWriter { bucket: bucket.clone(), base, buffer: Vec::new(), bytes: 0, sender };
-    let work = move || {
-        synod_net::priority::lower(NICENESS);
-        let _ = done.send(state.write_to(&mut writer).and_then(|()| writer.send()).map(|()| writer.bytes));
-    };
-    let failed = |error: io::Error| Error::Other(format!("cannot read the store for a base: {error}"));
-    std::thread::Builder::new().name("backup-base".to_owned()).spawn(work).map_err(failed)?;
-    let uploads =
-        stream::poll_fn(|context| parts.poll_recv(context)).map(|(name, part)| put(bucket, name, part));
-    let sizes: Vec<u64> = uploads.buffer_unordered(PARTS_MAX).try_collect().await?;
-    Ok((written.await.map_err(io::Error::other).flatten().map_err(failed)?, sizes.iter().sum()))
-}
-
-async fn put(bucket: &Bucket, name: String, sealed: Bytes) -> Result<u64, Error> {
-    let mut attempts = 1;
-    while let Err(error) = bucket.put(&name, sealed.clone()).await {
-        if attempts == ATTEMPTS_MAX {
-            return Err(error);
-        }
-        attempts += 1;
-        sleep(RETRY).await;
+    if let Kind::Base { bytes, .. } = &mut object.kind {
+        *bytes = size;
     }
-    Ok(sealed.len() as u64)
+    files.sort();
+    metadata.part_bytes = files.iter().map(|(_, bytes)| *bytes).collect();
+    let sealed = bucket.seal(&object.name(), &metadata, &[], Compression::Usual);
+    files.insert(0, put(backup, bucket, object.name(), sealed).await?);
+    Ok(Base { object, key: bucket.key.as_ref().map(|key| key.id), metadata, files })
+}
+
+/// Returns the size of the state, and the names and sizes of its parts.
+async fn upload_parts(
+    backup: &Backup,
+    bucket: &Bucket,
+    base: Object,
+    state: FrozenStore,
+) -> Result<(u64, Vec<(String, u64)>), Error> {
+    let ((sender, mut parts), (done, written)) =
+        (mpsc::channel(backup.host.queue_capacity()), oneshot::channel());
+    let mut writer = PartWriter { bucket: bucket.clone(), base, buffer: Vec::new(), bytes: 0, sender };
+    backup.health.lock().base_bytes = Some(0);
+    backup.host.spawn(Box::new(move || {
+        let _ = done.send(state.write_to(&mut writer).and_then(|()| writer.send()).map(|()| writer.bytes));
+    }))?;
+    let uploads = stream::poll_fn(|context| parts.poll_recv(context))
+        .map(|(name, part)| put(backup, bucket, name, part));
+    let files = uploads.buffer_unordered(PARTS_MAX).try_collect().await?;
+    let size = written.await.map_err(|_| Error::Panicked)?;
+    Ok((size.map_err(|error| Error::Other(format!("cannot read the store for a base: {error}")))?, files))
+}
+
+/// Reports errors, but keeps trying: giving up would waste the parts that were uploaded.
+async fn put(backup: &Backup, bucket: &Bucket, name: String, sealed: Bytes) -> Result<(String, u64), Error> {
+    let started = backup.host.uptime();
+    loop {
+        let outcome = bucket.put(&name, &sealed).await;
+        if let Some(bytes) = backup.record(Activity::Base, outcome.clone()) {
+            let mut health = backup.health.lock();
+            health.uploaded_bytes += bytes;
+            *health.base_bytes.get_or_insert(0) += bytes;
+        }
+        if outcome.is_ok() || backup.host.uptime() - started >= RETRY_MAX {
+            return Ok((name, outcome?));
+        }
+        backup.host.sleep(RETRY).await;
+    }
 }
 
 struct PartWriter {
@@ -91,7 +132,7 @@ struct PartWriter {
 impl PartWriter {
     fn send(&mut self) -> io::Result<()> {
         let name = self.base.part(self.bytes / PART_BYTES as u64);
-        let sealed = self.bucket.seal(&name, Links::default(), &self.buffer, Compression::Usual);
+        let sealed = self.bucket.seal(&name, &Metadata::default(), &self.buffer, Compression::Usual);
         self.bytes += self.buffer.len() as u64;
         self.buffer.clear();
         self.sender.blocking_send((name, sealed)).map_err(|_| io::ErrorKind::BrokenPipe.into())
@@ -119,11 +160,12 @@ pub(crate) async fn download(
     progress: Progress<'_>,
 ) -> Result<Store, Error> {
     bucket.body(base.name()).await?;
-    let (sender, parts) = mpsc::channel(1);
+    let host = &bucket.client.host;
+    let ((sender, parts), (decoded, store)) = (mpsc::channel(host.queue_capacity()), oneshot::channel());
     let source = Arc::new(PartReader(Mutex::new((parts, Bytes::new()))));
     let snapshot = SnapshotRef { at: base.to.index, bytes: base.base_bytes(), source };
     let (files, name) = (Files::scratch(scratch), bucket.full_name(&base.name()));
-    let decoding = tokio::task::spawn_blocking(move || {
+    let decode = move || {
         let mut store = Store::new();
         store.keep_values_in(files);
         store.restore(&snapshot).map_err(|why| Error::damaged(&name, why))?;
@@ -131,7 +173,11 @@ pub(crate) async fn download(
             true => Ok(store),
             false => Err(Error::damaged(&name, "it holds another state than its name says")),
         }
-    });
+    };
+    // It starts when the queue is full or has all parts, so that a host without threads can run it inline.
+    let mut decode = Some(move || drop(decoded.send(decode())));
+    let mut start = || decode.take().map_or(Ok(()), |work| host.spawn(Box::new(work)));
+    progress("reading the base", 0, base.base_bytes());
     let mut parts = stream::iter(base.parts()).map(|name| bucket.body(name)).buffered(PARTS_MAX);
     let mut done = 0;
     while let Some(part) = parts.try_next().await? {
@@ -139,10 +185,14 @@ pub(crate) async fn download(
         if sender.send(part).await.is_err() {
             break;
         }
+        if sender.capacity() == 0 {
+            start()?;
+        }
         progress("reading the base", done, base.base_bytes());
     }
     drop(sender);
-    flatten(decoding.await)
+    start()?;
+    store.await.map_err(|_| Error::Panicked)?
 }
 
 /// The parts, and the unread rest of the last one. The store's decoder reads from front to back.

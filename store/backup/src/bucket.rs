@@ -1,63 +1,62 @@
 //! One cluster's directory in an object store. Names are relative to it.
 
-use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
-use std::sync::Arc;
-
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt};
-use synod_core::Wire;
+use synod_core::{Index, Wire};
 
-use crate::envelope::{self, Compression, Envelope, Links, OBJECT_BYTES_MAX};
-use crate::names::{HEAD, Head, Object};
-use crate::{Error, Key, Location};
+use crate::envelope::{self, Compression, Envelope, Links, Metadata};
+use crate::host::{Entry, PAGE_ENTRIES};
+use crate::names::{self, BASES, CHANGES, HEAD, Head, Object};
+use crate::{Client, Error, Key, Progress, QUIET, Timestamp};
+
+/// Objects of one cluster's backup that a command reads: three months of uninterrupted writes.
+pub(crate) const OBJECTS_MAX: usize = 20_000_000;
 
 /// The backup of one cluster.
 #[derive(Clone)]
 pub struct Bucket {
-    store: Arc<dyn ObjectStore>,
-    root: Path,
-    /// The same directory, for a file URL.
-    local: Option<PathBuf>,
+    pub(crate) client: Client,
     /// The directory's name: the cluster ID and the backup ID.
     pub cluster: String,
     pub(crate) key: Option<Key>,
 }
 
 impl Bucket {
-    pub(crate) fn new(
-        store: Arc<dyn ObjectStore>,
-        location: &Location,
-        cluster: &str,
-        key: Option<Key>,
-    ) -> Bucket {
-        let (root, local) =
-            (location.prefix.clone().join(cluster), location.directory().map(|it| it.join(cluster)));
-        Bucket { store, root, local, cluster: cluster.to_owned(), key }
-    }
-
-    /// The backups of all clusters at a URL.
+    /// The backups of all clusters at a URL whose names contain `wanted`: at least one.
     ///
     /// # Errors
-    /// If the URL cannot be listed.
-    pub async fn all(location: &Location, key: Option<&Key>) -> Result<Vec<Bucket>, Error> {
-        let store = location.client()?;
-        let mut directories = store.list_with_delimiter(Some(&location.prefix)).await?.common_prefixes;
-        directories.sort();
+    /// If the URL cannot be listed, or has no such backup.
+    pub async fn all(client: &Client, key: Option<&Key>, wanted: &str) -> Result<Vec<Bucket>, Error> {
+        let mut names = client.directories().await?;
         let is_id = |id: &str| id.len() == 16 && u64::from_str_radix(id, 16).is_ok();
-        let names = directories.iter().filter_map(Path::filename);
-        let names = names.filter(|name| name.split_once('-').is_some_and(|(a, b)| is_id(a) && is_id(b)));
-        Ok(names.map(|name| Bucket::new(store.clone(), location, name, key.cloned())).collect())
+        names.retain(|name| name.split_once('-').is_some_and(|(a, b)| is_id(a) && is_id(b)));
+        names.sort();
+        let found = names.join(", ");
+        names.retain(|name| name.contains(&wanted.trim().to_lowercase()));
+        if names.is_empty() {
+            return Err(Error::Other(match found.is_empty() {
+                true => {
+                    "no backup at this URL: expected the same URL as the members' --backup-url".to_owned()
+                }
+                false => format!("no cluster {wanted}: the URL has only {found}"),
+            }));
+        }
+        Ok(names
+            .into_iter()
+            .map(|cluster| Bucket { client: client.clone(), cluster, key: key.cloned() })
+            .collect())
     }
 
-    fn path(&self, name: &str) -> Path {
-        self.root.parts().chain(Path::from(name).parts()).collect()
-    }
-
-    fn name_of(&self, path: &Path) -> String {
-        path.prefix_match(&self.root).into_iter().flatten().collect::<Path>().into()
+    /// The only one of these backups.
+    ///
+    /// # Errors
+    /// If there are several, of which the user must choose one with `flag`.
+    pub fn only(buckets: Vec<Bucket>, flag: &str) -> Result<Bucket, Error> {
+        <[Bucket; 1]>::try_from(buckets).map(|[only]| only).map_err(|all| {
+            let names = all.iter().map(|it| it.cluster.as_str()).collect::<Vec<_>>().join(", ");
+            Error::Other(format!(
+                "the URL holds several clusters: {names}; see `synod backup list`, and choose with {flag}"
+            ))
+        })
     }
 
     /// The name relative to the URL, as messages show it.
@@ -65,29 +64,20 @@ impl Bucket {
         format!("{}/{name}", self.cluster)
     }
 
-    pub(crate) fn seal(&self, name: &str, links: Links, body: &[u8], level: Compression) -> Bytes {
-        envelope::seal(&self.full_name(name), links, body, self.key.as_ref().filter(|_| name != HEAD), level)
+    pub(crate) fn seal(&self, name: &str, metadata: &Metadata, body: &[u8], level: Compression) -> Bytes {
+        envelope::seal(&self.full_name(name), metadata, body, self.key.as_ref(), level)
     }
 
-    pub(crate) async fn put(&self, name: &str, sealed: Bytes) -> Result<(), Error> {
-        if let Some(directory) = &self.local {
-            // Values and password hashes are for the owner alone, as in the data directory.
-            let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
-            created.map_err(|why| Error::Bucket(format!("cannot create {}: {why}", directory.display())))?;
-        }
-        self.store.put(&self.path(name), sealed.into()).await?;
-        Ok(())
+    /// Returns the object's size.
+    pub(crate) async fn put(&self, name: &str, sealed: &Bytes) -> Result<u64, Error> {
+        self.client.put(&self.full_name(name), sealed).await?;
+        Ok(sealed.len() as u64)
     }
 
     pub(crate) async fn get(&self, name: &str) -> Result<Envelope, Error> {
-        let found = match self.store.get(&self.path(name)).await {
-            Err(object_store::Error::NotFound { .. }) => return Err(Error::Missing(self.full_name(name))),
-            found => found?,
-        };
-        if !(1..=OBJECT_BYTES_MAX).contains(&found.meta.size) {
-            return Err(Error::damaged(&self.full_name(name), format!("it has {} bytes", found.meta.size)));
-        }
-        Envelope::parse(self.full_name(name), found.bytes().await?)
+        let name = self.full_name(name);
+        let bytes = self.client.get(&name).await?;
+        Envelope::parse(name, bytes)
     }
 
     pub(crate) async fn body(&self, name: String) -> Result<Bytes, Error> {
@@ -97,41 +87,99 @@ impl Bucket {
     pub(crate) async fn head(&self) -> Result<(Head, Links), Error> {
         let envelope = self.get(HEAD).await?;
         let head = Head::decode_all(envelope.open(None)?);
-        Ok((head.map_err(|why| Error::damaged(&self.full_name(HEAD), why))?, envelope.links()))
+        Ok((head.map_err(|why| Error::damaged(&self.full_name(HEAD), why))?, envelope.metadata.links))
     }
 
-    /// The names and sizes of everything below a directory, in any order.
-    pub(crate) fn list(&self, directory: &str) -> impl Stream<Item = Result<(String, u64), Error>> + use<'_> {
-        let listing = self.store.list(Some(&self.path(directory)));
-        listing.map_ok(|meta| (self.name_of(&meta.location), meta.size)).err_into()
+    /// Compares the size of an object in a listing with the one that was uploaded, if that is known.
+    pub(crate) fn check_size(
+        &self,
+        name: &str,
+        found: Option<u64>,
+        uploaded: Option<u64>,
+    ) -> Result<u64, Error> {
+        match found {
+            None => Err(Error::Missing(self.full_name(name))),
+            Some(bytes) if uploaded.map_or(bytes >= envelope::EMPTY_BYTES, |it| it == bytes) => Ok(bytes),
+            Some(bytes) => Err(Error::damaged(&self.full_name(name), format!("it has {bytes} bytes"))),
+        }
     }
 
-    pub(crate) async fn names(&self, directory: &str) -> Result<Vec<String>, Error> {
-        self.list(directory).map_ok(|(name, _)| name).try_collect().await
+    /// One page of the objects below a directory. An empty `after` is its start.
+    pub(crate) async fn page(&self, directory: &str, after: &str) -> Result<Vec<Entry>, Error> {
+        let after = if after.is_empty() { String::new() } else { self.full_name(after) };
+        let mut page = self.client.list(&self.full_name(directory), &after).await?;
+        page.iter_mut().for_each(|entry| drop(entry.name.drain(..=self.cluster.len())));
+        Ok(page)
     }
 
-    /// The bases or changes below a directory, oldest first.
-    pub(crate) async fn objects(&self, directory: &str) -> Result<Vec<Object>, Error> {
-        let mut objects: Vec<_> =
-            self.names(directory).await?.iter().filter_map(|it| Object::parse(it)).collect();
-        objects.sort_unstable();
-        Ok(objects)
-    }
-
-    pub(crate) async fn directories(&self, parent: &str) -> Result<Vec<String>, Error> {
-        let listing = self.store.list_with_delimiter(Some(&self.path(parent))).await?;
-        Ok(listing.common_prefixes.iter().map(|path| self.name_of(path)).collect())
-    }
-
-    pub(crate) async fn delete(&self, names: Vec<String>) -> Result<(), Error> {
-        let paths: Vec<_> = names.iter().map(|name| Ok(self.path(name))).collect();
-        let mut outcomes = self.store.delete_stream(stream::iter(paths).boxed());
-        while let Some(outcome) = outcomes.next().await {
-            match outcome {
-                Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(error.into()),
+    async fn between(
+        &self,
+        directory: &str,
+        after: &str,
+        before: Option<&str>,
+        progress: Progress<'_>,
+    ) -> Result<Vec<Entry>, Error> {
+        let mut entries: Vec<Entry> = Vec::new();
+        loop {
+            let mut page = self.page(directory, entries.last().map_or(after, |last| &last.name)).await?;
+            page.retain(|entry| before.is_none_or(|end| *entry.name < *end));
+            let is_last = page.len() < PAGE_ENTRIES;
+            entries.append(&mut page);
+            if is_last {
+                return Ok(entries);
             }
+            if entries.len() > OBJECTS_MAX {
+                return Err(Error::Other(format!(
+                    "more than {OBJECTS_MAX} objects; lower --backup-retention"
+                )));
+            }
+            progress("listing objects", entries.len() as u64, 0);
+        }
+    }
+
+    /// Everything below a directory.
+    pub(crate) async fn list(&self, directory: &str) -> Result<Vec<Entry>, Error> {
+        self.between(directory, "", None, QUIET).await
+    }
+
+    /// The changes that end at or after an index.
+    pub(crate) async fn changes(&self, from: Index, progress: Progress<'_>) -> Result<Vec<Entry>, Error> {
+        self.between(CHANGES, &names::by_index(from), None, progress).await
+    }
+
+    /// The changes of format 1 that end at or after a time.
+    pub(crate) async fn grouped_changes(
+        &self,
+        from: Timestamp,
+        progress: Progress<'_>,
+    ) -> Result<Vec<Entry>, Error> {
+        self.between(CHANGES, &names::group(from), Some(&names::by_index(Index::ZERO)), progress).await
+    }
+
+    /// The bases and the retention's horizons, both oldest first.
+    pub(crate) async fn bases(&self) -> Result<(Vec<Object>, Vec<Index>), Error> {
+        let entries = self.list(BASES).await?;
+        Ok((objects(&entries), entries.iter().filter_map(|it| names::parse_horizon(&it.name)).collect()))
+    }
+
+    pub(crate) async fn delete(&self, names: impl Iterator<Item = String>) -> Result<(), Error> {
+        let names: Vec<_> = names.map(|name| self.full_name(&name)).collect();
+        // Some providers need a request for each object, and the whole call has one time limit.
+        for names in names.chunks(250) {
+            self.client.delete(names).await?;
         }
         Ok(())
     }
+}
+
+/// The objects of a backup among these entries, oldest first.
+pub(crate) fn objects(entries: &[Entry]) -> Vec<Object> {
+    let mut objects: Vec<_> = entries.iter().filter_map(|it| Object::parse(&it.name)).collect();
+    objects.sort_unstable();
+    objects
+}
+
+/// The size of an object in a listing.
+pub(crate) fn size_in(entries: &[Entry], name: &str) -> Option<u64> {
+    entries.binary_search_by(|it| it.name.as_str().cmp(name)).ok().map(|place| entries[place].bytes)
 }

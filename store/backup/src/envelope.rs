@@ -1,20 +1,26 @@
 //! The bytes of every object: a readable header, a compressed and optionally encrypted body, and a checksum.
 //!
 //! ```text
-//! magic 4 · format 1 · key ID · links · length of the body · body [· tag 16 · nonce 12] · CRC-32C 4
+//! magic 4 · format 1 · key ID · metadata · length of the body · body [· tag 16 · nonce 12] · CRC-32C 4
 //! ```
-//! The checksum and the tag also cover the object's name, so one object cannot stand in for another.
+//! The checksum and the tag also cover the object's name, so one object cannot stand in for another. The metadata
+//! of format 1 are only the links.
+
+use std::time::Duration;
 
 use aws_lc_rs::aead::{Aad, NONCE_LEN, Nonce};
 use bytes::Bytes;
 use synod_core::wire::Reader;
-use synod_core::{Wire, wire_struct};
+use synod_core::{Head, Lineage, Managed, SavedLineage, Wire, WireError, wire_struct};
+use synod_kv::Store;
 
 use crate::names::Object;
 use crate::{Error, Key};
 
 const MAGIC: &[u8] = b"SYBK";
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
+/// No object is shorter.
+pub(crate) const EMPTY_BYTES: u64 = 20;
 /// The size of a backup object that is read, before and after decompression.
 pub(crate) const OBJECT_BYTES_MAX: u64 = 256 << 20;
 
@@ -29,13 +35,44 @@ pub(crate) struct Links {
 
 wire_struct!(Links { changes, base });
 
-struct Header {
-    key: Option<u64>,
-    links: Links,
-    body_bytes: u64,
+/// What an object says about itself, readable without the key.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Metadata {
+    pub(crate) links: Links,
+    /// The history that it ends on, if the cluster has an identity.
+    pub(crate) head: Option<Head>,
+    /// Of a base: the marks of that history.
+    pub(crate) lineage: Option<SavedLineage>,
+    /// Of a base: the cluster's age.
+    pub(crate) age_ms: Option<u64>,
+    /// Of a base: the sizes of its parts in the bucket.
+    pub(crate) part_bytes: Vec<u64>,
 }
 
-wire_struct!(Header { key, links, body_bytes });
+wire_struct!(Metadata { links, head, lineage, age_ms, part_bytes });
+
+impl Metadata {
+    pub(crate) fn of(store: &Store) -> Metadata {
+        let (head, lineage) =
+            (store.lineage().and_then(Lineage::head), store.lineage().and_then(Lineage::saved));
+        Metadata { head, lineage: lineage.cloned(), ..Metadata::default() }
+    }
+
+    /// `None` in format 1.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        self.age_ms.map(Duration::from_millis)
+    }
+}
+
+/// The key's ID, the metadata, and the length of the body.
+fn read_header(format: u8, from: &mut Reader) -> Result<(Option<u64>, Metadata, u64), WireError> {
+    let key = Wire::decode(from)?;
+    let metadata = match format {
+        1 => Metadata { links: Links::decode(from)?, ..Metadata::default() },
+        _ => Metadata::decode(from)?,
+    };
+    Ok((key, metadata, Wire::decode(from)?))
+}
 
 /// Zstandard's level.
 #[derive(Clone, Copy)]
@@ -45,9 +82,15 @@ pub(crate) enum Compression {
     Usual = 1,
 }
 
-pub(crate) fn seal(name: &str, links: Links, body: &[u8], key: Option<&Key>, level: Compression) -> Bytes {
-    let header = Header { key: key.map(|key| key.id), links, body_bytes: body.len() as u64 };
-    let mut out = [MAGIC, &[FORMAT], &header.to_bytes()].concat();
+pub(crate) fn seal(
+    name: &str,
+    metadata: &Metadata,
+    body: &[u8],
+    key: Option<&Key>,
+    level: Compression,
+) -> Bytes {
+    let (id, length) = (key.map(|key| key.id), body.len() as u64);
+    let mut out = [MAGIC, &[FORMAT], &id.to_bytes(), &metadata.to_bytes(), &length.to_bytes()].concat();
     let start = out.len();
     // With room for tag, nonce and checksum.
     out.reserve(zstd::zstd_safe::compress_bound(body.len()) + 32);
@@ -72,7 +115,12 @@ pub(crate) fn checksum(name: &str, bytes: &[u8]) -> [u8; 4] {
 /// An object whose checksum is right.
 pub(crate) struct Envelope {
     name: String,
-    header: Header,
+    /// The ID of its key.
+    pub(crate) key: Option<u64>,
+    pub(crate) metadata: Metadata,
+    /// Its size in the bucket.
+    pub(crate) bytes: u64,
+    body_bytes: u64,
     /// The bytes before the body.
     front: Bytes,
     body: Bytes,
@@ -80,28 +128,26 @@ pub(crate) struct Envelope {
 
 impl Envelope {
     pub(crate) fn parse(name: String, mut bytes: Bytes) -> Result<Envelope, Error> {
+        let size = bytes.len() as u64;
         let sum = bytes.split_off(bytes.len().saturating_sub(4));
         if sum[..] != checksum(&name, &bytes) {
             return Err(Error::damaged(&name, "the checksum differs"));
         }
         match bytes.strip_prefix(MAGIC) {
-            Some([FORMAT, ..]) => {}
+            Some([1..=FORMAT, ..]) => {}
             Some([_, ..]) => return Err(Error::Other(format!("{name} needs a newer release of Synod"))),
             _ => return Err(Error::damaged(&name, "it is not a backup object")),
         }
         let mut reader = Reader::new(bytes.slice(MAGIC.len() + 1..));
-        let header = Header::decode(&mut reader).map_err(|why| Error::damaged(&name, why))?;
+        let (key, metadata, body_bytes) =
+            read_header(bytes[MAGIC.len()], &mut reader).map_err(|why| Error::damaged(&name, why))?;
         let body = bytes.split_off(bytes.len() - reader.remaining());
-        Ok(Envelope { name, header, front: bytes, body })
-    }
-
-    pub(crate) fn links(&self) -> Links {
-        self.header.links
+        Ok(Envelope { name, key, metadata, bytes: size, body_bytes, front: bytes, body })
     }
 
     /// Decrypts and decompresses the body.
     pub(crate) fn open(&self, key: Option<&Key>) -> Result<Bytes, Error> {
-        let mismatch = match (self.header.key, key) {
+        let mismatch = match (self.key, key) {
             (None, None) => return self.decompress(&self.body),
             (Some(id), Some(key)) if id == key.id => return self.decrypt(key),
             (Some(_), None) => "the backup is encrypted: pass its key with --key-file".to_owned(),
@@ -126,7 +172,7 @@ impl Envelope {
     }
 
     fn decompress(&self, body: &[u8]) -> Result<Bytes, Error> {
-        let body = zstd::bulk::decompress(body, self.header.body_bytes.min(OBJECT_BYTES_MAX) as usize);
+        let body = zstd::bulk::decompress(body, self.body_bytes.min(OBJECT_BYTES_MAX) as usize);
         body.map(Bytes::from).map_err(|why| Error::damaged(&self.name, why))
     }
 }
@@ -139,7 +185,7 @@ mod tests {
     #[test]
     fn forgeries_are_refused() {
         let key = Key::parse(&[7; 32]);
-        let sealed = seal("a", Links::default(), b"secret", key.as_ref(), Compression::Fast);
+        let sealed = seal("a", &Metadata::default(), b"secret", key.as_ref(), Compression::Fast);
         assert!(!sealed.windows(6).any(|it| it == b"secret"));
         let open = |name: &str, bytes: &[u8]| {
             Envelope::parse(name.to_owned(), [bytes, &checksum(name, bytes)].concat().into())?

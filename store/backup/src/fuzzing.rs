@@ -5,18 +5,24 @@ use synod_core::{Index, Wire};
 use synod_kv::Store;
 
 use crate::envelope::{Envelope, checksum};
-use crate::names::{Head, Object};
-use crate::restore::Replay;
-use crate::{Key, Location, Position, Target, Timestamp};
+use crate::journal::Batch;
+use crate::ledger::Checkpoint;
+use crate::names::{self, Head, Object};
+use crate::replay::Replay;
+use crate::{Key, Location, Position, RestorePoint, Timestamp};
 
 /// Reads any bytes as a name, a time, a URL, a key, and an object with a valid checksum.
 pub fn object(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let _ = (Object::parse(&text), text.parse::<Timestamp>(), text.parse::<Location>(), Key::parse(bytes));
+    let _ = (names::parse_horizon(&text), names::parse_part(&text), Checkpoint::parse(&text));
+    let _ = (RestorePoint::parse(&text), crate::system::connection_string(&text));
     let envelope = Envelope::parse(String::new(), [bytes, &checksum("", bytes)].concat().into());
     let body = envelope.and_then(|it| it.open(None).or_else(|_| it.open(Key::parse(&[0; 32]).as_ref())));
     let body = body.unwrap_or_else(|_| Bytes::copy_from_slice(bytes));
     let _ = Head::decode_all(body.clone());
-    let mut replay = Replay { store: Store::new(), time: Timestamp(0), target: Target::Newest };
+    Batch::all(body.clone()).flatten().flat_map(|it| it.commands).for_each(|(it, _)| _ = Checkpoint::of(&it));
+    let mut replay =
+        Replay { store: Store::new(), time: Timestamp(0), index: Index(u64::MAX), revision: u64::MAX };
     let _ = replay.apply("", body, Position { index: Index(u64::MAX), ..Position::default() });
 }

@@ -20,6 +20,8 @@ pub struct Key {
     pub(crate) cipher: Arc<RandomizedNonceKey>,
     /// A public fingerprint, which distinguishes a wrong key from damage.
     pub(crate) id: u64,
+    /// Whether its 32 bytes are all printable: a password, which is easier to guess than random bytes.
+    pub is_text: bool,
 }
 
 impl fmt::Debug for Key {
@@ -44,7 +46,9 @@ impl Key {
         })
     }
 
-    pub(crate) fn parse(file: &[u8]) -> Option<Key> {
+    /// The key in the content of a key file.
+    #[must_use]
+    pub fn parse(file: &[u8]) -> Option<Key> {
         let text = text_of(file);
         let nibbles: Option<Vec<u8>> = text.chars().map(|digit| Some(digit.to_digit(16)? as u8)).collect();
         let hex = nibbles.filter(|it| it.len() == 2 * KEY_BYTES);
@@ -56,7 +60,8 @@ impl Key {
             |purpose: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &secret), purpose.as_bytes());
         let cipher = RandomizedNonceKey::new(&AES_256_GCM, derive("synod backup cipher").as_ref()).ok()?;
         let id = u64::from_be_bytes(*derive("synod backup key id").as_ref().first_chunk()?);
-        Some(Key { cipher: Arc::new(cipher), id })
+        let is_text = secret.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
+        Some(Key { cipher: Arc::new(cipher), id, is_text })
     }
 }
 

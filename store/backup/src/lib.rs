@@ -3,49 +3,63 @@
 //! A backup is the store's snapshots (*bases*) and the committed commands between them (*changes*). The store is
 //! deterministic, so a replay also restores what makes no revision: leases, users, alarms and compactions.
 //!
-//! - writing: `journal` on every member; `uploader`, `session`, `base`, `retention` and `health` on the leader
-//! - reading: `catalog`, `restore`
-//! - the format: `names`, `envelope`; the object store: `location`, `bucket`
+//! | part | modules |
+//! |---|---|
+//! | writing | `journal` on every member; on the leader `uploader`, `session`, `chain`, `base`, `audit`, `retention` |
+//! | its state | `state`, `health`; in the cluster `ledger`, which `tracker` writes |
+//! | reading | `catalog`, `branches`, `timeline`, `restore`, `replay` |
+//! | the format | `names`, `envelope`, `key` |
+//! | requests | `bucket`, `client` |
+//!
+//! All of that is deterministic, and reaches the outside through the traits of [`host`]. `system` implements them with
+//! threads and `object_store`, and the simulator with a queue of events.
 
+mod audit;
 mod base;
+mod branches;
 mod bucket;
 mod catalog;
+mod chain;
+mod client;
 mod envelope;
 mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod health;
+pub mod host;
 mod journal;
 mod key;
-mod location;
+mod ledger;
+pub mod mutants;
 mod names;
+mod replay;
 mod restore;
 mod retention;
 mod session;
-#[cfg(test)]
-mod tests;
+mod state;
+mod system;
 mod time;
+mod timeline;
+mod tracker;
 mod uploader;
 
+pub use branches::Branch;
 pub use bucket::Bucket;
 pub use catalog::{Catalog, Range};
+pub use client::Client;
 pub use error::Error;
 pub use health::{Health, STANDBY};
 pub use journal::{JOURNAL_BYTES_MAX, Journal};
 pub use key::Key;
-pub use location::Location;
 pub use names::Position;
-pub use restore::Target;
+pub use restore::{Restore, RestorePoint, Restored, Target};
+pub use state::{Backup, Options};
+pub use system::{Location, System, Uploader};
 pub use time::Timestamp;
-pub use uploader::{Backup, Options, Source, Uploader};
+pub use uploader::upload;
 
 /// Receives the stage of long work, how much of it is done, and its total; 0 if that is unknown.
 pub type Progress<'a> = &'a dyn Fn(&'static str, u64, u64);
 
-/// A number from the system's random generator.
-#[must_use]
-pub fn random_id() -> u64 {
-    let mut bytes = [0; 8];
-    aws_lc_rs::rand::fill(&mut bytes).expect("the system has a random generator");
-    u64::from_le_bytes(bytes)
-}
+/// For work whose progress nobody reads.
+pub const QUIET: Progress<'static> = &|_, _, _| {};

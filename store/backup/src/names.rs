@@ -1,11 +1,13 @@
 //! Positions in a cluster's history, and the names of objects. A listing alone shows what can be restored.
 //!
 //! ```text
-//! CLUSTER/head                       where the next leader continues
-//! CLUSTER/changes/GROUP/RUN_FROM_TO  the commands between two positions
+//! CLUSTER/changes/INDEX_RUN_FROM_TO  the commands between two positions; INDEX has two levels of directories
+//! CLUSTER/changes/INDEX_RUN_AT       a marker: the cluster has reached this position
 //! CLUSTER/parts/RUN_AT_NONCE/NUMBER  the state at a position, in parts
 //! CLUSTER/bases/RUN_AT_NONCE_BYTES   written after the last part
+//! CLUSTER/bases/horizon-INDEX        earlier objects have expired
 //! ```
+//! Format 1, which is only read, has `changes/GROUP/RUN_FROM_TO`, and `head` instead of markers and horizons.
 
 use synod_core::{Index, wire_enum, wire_struct};
 use synod_kv::Store;
@@ -19,7 +21,7 @@ pub(crate) const CHANGES: &str = "changes";
 
 /// The size of a part of a base before compression.
 pub(crate) const PART_BYTES: usize = 8 << 20;
-/// The changes of five minutes share a directory, which one page of a listing covers.
+/// In format 1, the changes of five minutes share a directory.
 const GROUP_MS: u64 = 300_000;
 
 /// The state of a store between two batches.
@@ -63,13 +65,13 @@ impl Position {
     }
 }
 
-/// A base or a sequence of changes. Objects sort from old to new.
+/// A base, a sequence of changes, or a marker. Objects sort by log index, which no clock and no deposed leader affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Object {
-    /// The uninterrupted history that it belongs to; a higher run begins after each gap.
-    pub(crate) run: u64,
     /// The state that it leads to.
     pub(crate) to: Position,
+    /// The chain that it belongs to, which has one key; another run begins after each gap.
+    pub(crate) run: u64,
     pub(crate) kind: Kind,
 }
 
@@ -77,6 +79,11 @@ wire_struct!(Object { run, to, kind });
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
+    Marker,
+    /// Changes of format 1.
+    GroupedChanges {
+        from: Position,
+    },
     Changes {
         from: Position,
     },
@@ -87,7 +94,7 @@ pub(crate) enum Kind {
     },
 }
 
-wire_enum!(Kind { 0 Changes { from }, 1 Base { nonce, bytes } });
+wire_enum!(Kind { 0 GroupedChanges { from }, 1 Base { nonce, bytes }, 2 Changes { from }, 3 Marker });
 
 impl Object {
     pub(crate) fn is_base(&self) -> bool {
@@ -97,29 +104,33 @@ impl Object {
     /// The oldest state that it covers.
     pub(crate) fn start(&self) -> Position {
         match self.kind {
-            Kind::Changes { from } => from,
-            Kind::Base { .. } => self.to,
+            Kind::Changes { from } | Kind::GroupedChanges { from } => from,
+            Kind::Base { .. } | Kind::Marker => self.to,
         }
     }
 
     pub(crate) fn name(&self) -> String {
         let (run, to) = (self.run, self.to.name());
         match self.kind {
-            Kind::Changes { from } => format!("{}/{run}_{}_{to}", group(self.to.time), from.name()),
+            Kind::Marker => format!("{}_{run}_{to}", by_index(self.to.index)),
+            Kind::Changes { from } => format!("{}_{run}_{}_{to}", by_index(self.to.index), from.name()),
+            Kind::GroupedChanges { from } => format!("{}/{run}_{}_{to}", group(self.to.time), from.name()),
             Kind::Base { nonce, bytes } => format!("{BASES}/{run}_{to}_{nonce}_{bytes}"),
         }
     }
 
     pub(crate) fn parse(name: &str) -> Option<Object> {
         let (run, to, kind) = match name.split(['/', '_']).collect::<Vec<_>>()[..] {
-            [CHANGES, _, run, from, to] => (run, to, Kind::Changes { from: Position::parse(from)? }),
+            [CHANGES, _, _, _, run, to] => (run, to, Kind::Marker),
+            [CHANGES, _, _, _, run, from, to] => (run, to, Kind::Changes { from: Position::parse(from)? }),
+            [CHANGES, _, run, from, to] => (run, to, Kind::GroupedChanges { from: Position::parse(from)? }),
             [BASES, run, to, nonce, bytes] => {
                 (run, to, Kind::Base { nonce: nonce.parse().ok()?, bytes: bytes.parse().ok()? })
             }
             _ => return None,
         };
         let object = Object { run: run.parse().ok()?, to: Position::parse(to)?, kind };
-        let ascends = object.is_base() || object.start().index < object.to.index;
+        let ascends = object.is_base() || kind == Kind::Marker || object.start().index < object.to.index;
         (ascends && object.name() == name).then_some(object)
     }
 
@@ -144,12 +155,30 @@ impl Object {
     }
 }
 
-/// The directory of the changes that end at this time. These names sort by time.
+/// The start of the names of changes that end at this index. These names sort by index, and after those of format 1.
+pub(crate) fn by_index(Index(index): Index) -> String {
+    format!("{CHANGES}/i{:08}/{:04}/{:04}", index / 100_000_000, index / 10_000 % 10_000, index % 10_000)
+}
+
+pub(crate) fn horizon(index: Index) -> String {
+    format!("{BASES}/horizon-{:016}", index.0)
+}
+
+pub(crate) fn parse_horizon(name: &str) -> Option<Index> {
+    name.strip_prefix(BASES)?.strip_prefix("/horizon-")?.parse().ok().map(Index)
+}
+
+/// The directory of a part, and the position of its base.
+pub(crate) fn parse_part(name: &str) -> Option<(&str, Position)> {
+    Some((name.rsplit_once('/')?.0, Position::parse(name.split('_').nth(1)?)?))
+}
+
+/// In format 1, the directory of the changes that end at this time. These names sort by time.
 pub(crate) fn group(time: Timestamp) -> String {
     format!("{CHANGES}/{:013}", time.0 - time.0 % GROUP_MS)
 }
 
-/// The body of the object `head`, which is never encrypted. It may lag behind the changes in its tip's group.
+/// The body of format 1's `head`, which is never encrypted. It may lag behind the changes in its tip's group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) run: u64,

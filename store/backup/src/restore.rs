@@ -1,22 +1,20 @@
 //! Rebuilds the store at a revision or a time: the nearest base, then the commands after it.
 //!
-//! After every batch the store's digest is compared with the one that the cluster had. A lost object is bypassed where
-//! an older base or another leader's copy allows it; the result is never older than what was asked for.
+//! Only the end of the backup is listed at first. A lost object is bypassed where an older base or another leader's copy
+//! allows it; the result is never older than what was asked for.
 
-use std::fmt::{self, Write};
-use std::ops::ControlFlow;
+use std::fmt;
 use std::path::Path;
 
-use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use synod_core::wire::Reader;
-use synod_core::{Audience, Machine};
+use synod_core::Index;
 use synod_kv::Store;
 
-use crate::catalog::{DOWNLOADS_MAX, predecessor};
-use crate::journal::Batch;
+use crate::catalog::Scope;
+use crate::mutants::Mutant;
 use crate::names::Object;
-use crate::{Catalog, Error, Position, Progress, Timestamp, base};
+use crate::replay::Replay;
+use crate::{Bucket, Catalog, Error, Position, Progress, Timestamp, base};
 
 /// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,94 +25,207 @@ pub enum Target {
     Revision(u64),
     /// The one at this time.
     Time(Timestamp),
+    /// The one that [`Restore::choose`] has returned.
+    Point(RestorePoint),
 }
 
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Target::Newest => f.write_str("the newest state"),
-            Target::Revision(revision) => write!(f, "revision {revision}"),
+            Target::Revision(revision) | Target::Point(RestorePoint { revision, .. }) => {
+                write!(f, "revision {revision}")
+            }
             Target::Time(time) => write!(f, "the state at {time}"),
         }
     }
 }
 
-impl Catalog {
-    /// Returns the store and the time of its last change. Long values are in nameless files in `scratch`.
+impl Target {
+    fn is_at_or_after(self, base: &Position) -> bool {
+        match self {
+            Target::Newest => true,
+            Target::Revision(revision) => base.revision <= revision,
+            Target::Time(time) => base.time <= time,
+            Target::Point(point) => base.index <= point.last.start().index,
+        }
+    }
+}
+
+/// One exact state, which later uploads do not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestorePoint {
+    /// An object that holds it.
+    last: Object,
+    index: Index,
+    /// Its revision.
+    pub revision: u64,
+}
+
+impl fmt::Display for RestorePoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.revision, self.index.0, self.last.name())
+    }
+}
+
+impl RestorePoint {
+    /// Reads what `to_string` has written.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<RestorePoint> {
+        let [revision, index, last] = text.split(' ').collect::<Vec<_>>()[..] else { return None };
+        Some(RestorePoint {
+            last: Object::parse(last)?,
+            index: Index(index.parse().ok()?),
+            revision: revision.parse().ok()?,
+        })
+    }
+}
+
+/// A request for a state.
+#[derive(Clone, Copy)]
+pub struct Restore<'a> {
+    /// The backup.
+    pub bucket: &'a Bucket,
+    /// The state.
+    pub target: Target,
+    /// The [`Branch`](crate::Branch), if copies of the cluster have written to the backup.
+    pub branch: Option<&'a str>,
+    /// Receives the progress.
+    pub progress: Progress<'a>,
+}
+
+/// The outcome of a restore.
+pub struct Restored {
+    /// The state.
+    pub store: Store,
+    /// The time of its last change.
+    pub time: Timestamp,
+    /// Lost objects that were bypassed, and the like.
+    pub warnings: Vec<String>,
+}
+
+impl Restore<'_> {
+    /// Decides which state the target means now, without reading a base.
     ///
     /// # Errors
-    /// If the bucket fails, the key is wrong, or the backup does not have that state: then with what it has.
-    pub async fn restore(
+    /// If the bucket fails, or the backup does not have that state: then with what it has.
+    pub async fn choose(self) -> Result<RestorePoint, Error> {
+        self.widening(async |catalog| catalog.choose(self.target).await).await
+    }
+
+    /// Rebuilds the store. Long values are in nameless files in `scratch`.
+    ///
+    /// # Errors
+    /// As [`Restore::choose`], and if the key is wrong.
+    pub async fn run(self, scratch: &Path) -> Result<Restored, Error> {
+        self.widening(async |catalog| catalog.restore(self.target, scratch, self.progress).await).await
+    }
+
+    /// Lists from the nearest base on; if that is not enough, from the one before it, and then everything.
+    async fn widening<T>(self, attempt: impl AsyncFn(&mut Catalog) -> Result<T, Error>) -> Result<T, Error> {
+        let mut scope = Scope { is_early: &|base| self.target.is_at_or_after(base), spare: 0 };
+        // A base with a wrong time shows only beside its neighbours.
+        scope.spare = usize::from(matches!(self.target, Target::Time(_)));
+        loop {
+            let mut catalog = Catalog::read_scope(self.bucket, scope, self.progress).await?;
+            let outcome = async {
+                self.branch.map_or(Ok(()), |branch| catalog.keep_branch(branch))?;
+                attempt(&mut catalog).await
+            };
+            scope.spare = match (outcome.await, scope.spare) {
+                (Err(Error::Unrestorable(_)), 0) => 1,
+                (Err(Error::Unrestorable(_)), 1) => usize::MAX,
+                (outcome, _) => return outcome,
+            };
+        }
+    }
+}
+
+impl Catalog {
+    async fn restore(
         &mut self,
         target: Target,
         scratch: &Path,
         progress: Progress<'_>,
-    ) -> Result<(Store, Timestamp), Error> {
-        loop {
-            let path = self.plan(target).ok_or_else(|| self.refusal(target))?;
-            match self.replay(&path, target, scratch, progress).await {
-                Ok(restored) => return Ok(restored),
+    ) -> Result<Restored, Error> {
+        let Replay { store, mut time, .. } = loop {
+            let point = self.choose(target).await?;
+            let path = self.path_to(&point.last).ok_or_else(|| self.refusal(target))?;
+            match self.replay(&path, point, scratch, progress).await {
+                Ok(replay) => break replay,
                 Err((object, error)) => self.lose(object, error)?,
             }
+        };
+        let mut warnings = self.problems();
+        if let Target::Time(at) = target {
+            // A replayed batch has a later time than its commit.
+            time = time.min(at);
+            if self.objects.last().is_some_and(|last| last.to.time < at) {
+                warnings.push(format!("the backup has no change after {time}"));
+            }
         }
+        Ok(Restored { store, time, warnings })
     }
 
-    /// A base, and the changes from there to the target.
-    fn plan(&self, target: Target) -> Option<Vec<Object>> {
+    async fn choose(&self, target: Target) -> Result<RestorePoint, Error> {
         let reachable = self.reachable();
-        let newest = reachable.last()?;
-        let is_complete = self.losses.keys().all(|it| (it.run, it.to.index) <= (newest.run, newest.to.index));
-        let mut candidates = reachable.iter().rev();
-        let last = match target {
-            Target::Newest => is_complete.then_some(newest),
-            Target::Revision(at) => {
-                candidates.find(|it| (it.start().revision..=it.to.revision).contains(&at))
+        let end_of = |it: &Object| (*it, it.to);
+        let found = match target {
+            Target::Point(point) => return Ok(point),
+            Target::Newest if Mutant::NewestByRun.is_on() => {
+                reachable.iter().max_by_key(|it| it.run).map(end_of)
             }
-            Target::Time(at) if at > newest.to.time => {
-                (is_complete && self.stranded().is_none()).then_some(newest)
+            Target::Newest if self.stranded().is_some() && !Mutant::IgnoresStranded.is_on() => None,
+            Target::Newest => reachable.last().map(end_of),
+            Target::Revision(revision) => {
+                let last =
+                    reachable.iter().rfind(|it| (it.start().revision..=it.to.revision).contains(&revision));
+                last.map(|it| (*it, Position { revision, ..it.to }))
             }
-            Target::Time(at) => candidates.find(|it| (it.start().time..=it.to.time).contains(&at)),
+            Target::Time(at) => self.at_time(at).await?,
         };
-        let before = |it: &Object| predecessor(&reachable, it).filter(|_| !it.is_base());
-        let mut path: Vec<Object> = std::iter::successors(Some(*last?), before).collect();
-        path.reverse();
-        Some(path)
+        let (last, Position { index, revision, .. }) = found.ok_or_else(|| self.refusal(target))?;
+        let branches = if Mutant::IgnoresBranches.is_on() { Vec::new() } else { self.branches().await? };
+        if branches.iter().any(|branch| index >= branch.common) {
+            let lines: String = branches.iter().map(|branch| format!("\n  {branch}")).collect();
+            return Err(Error::Unrestorable(format!(
+                "{target} cannot be restored: copies of the cluster have written different histories; choose one with \
+                 --branch{lines}"
+            )));
+        }
+        Ok(RestorePoint { last, index, revision })
     }
 
     fn refusal(&self, target: Target) -> Error {
-        let mut text = format!("{target} cannot be restored");
-        for problem in self.problems() {
-            let _ = write!(text, "\n  {problem}");
-        }
+        let mut lines = vec![format!("{target} cannot be restored")];
+        lines.extend(self.problems().into_iter().chain(self.stranded()));
         let ranges = self.ranges();
         for (from, to) in ranges.iter().map(|range| (range.from, range.to)) {
             let (first, last) = (from.revision, to.revision);
-            let _ = write!(
-                text,
-                "\n  the backup has revisions {first} to {last}, from {} to {}",
+            lines.push(format!(
+                "the backup has revisions {first} to {last}, from {} to {}",
                 from.time, to.time
-            );
+            ));
         }
-        Error::Other(match ranges.last().map(|range| range.to.revision) {
-            Some(last) => {
-                format!("{text}\n  the newest restorable revision is {last}: use --revision {last}")
-            }
-            None => format!("{text}\n  the backup has no complete base"),
-        })
+        lines.push(match ranges.last().map(|range| range.to.revision) {
+            Some(last) => format!("the newest restorable revision is {last}: use --revision {last}"),
+            None => "the backup has no complete base".to_owned(),
+        });
+        Error::Unrestorable(lines.join("\n  "))
     }
 
     async fn replay(
         &self,
         path: &[Object],
-        target: Target,
+        RestorePoint { index, revision, .. }: RestorePoint,
         scratch: &Path,
         progress: Progress<'_>,
-    ) -> Result<(Store, Timestamp), (Object, Error)> {
+    ) -> Result<Replay, (Object, Error)> {
         let (bucket, base, changes) = (&self.bucket, path[0], &path[1..]);
         let store = base::download(bucket, base, scratch, progress).await.map_err(|error| (base, error))?;
-        let mut replay = Replay { store, time: base.to.time, target };
+        let mut replay = Replay { store, time: base.to.time, index, revision };
         let reads = stream::iter(changes).map(|it| async move { (*it, bucket.get(&it.name()).await) });
-        let mut reads = reads.buffered(DOWNLOADS_MAX).enumerate();
+        let mut reads = reads.buffered(self.downloads(changes)).enumerate();
         while let Some((done, (object, envelope))) = reads.next().await {
             let body = envelope.and_then(|it| it.open(bucket.key.as_ref()));
             let flow = body.and_then(|body| replay.apply(&bucket.full_name(&object.name()), body, object.to));
@@ -123,54 +234,16 @@ impl Catalog {
             }
             progress("applying changes", done as u64 + 1, changes.len() as u64);
         }
-        Ok((replay.store, replay.time))
-    }
-}
-
-/// A store on its way to the target.
-pub(crate) struct Replay {
-    pub(crate) store: Store,
-    pub(crate) time: Timestamp,
-    pub(crate) target: Target,
-}
-
-impl Replay {
-    /// Applies the body of the object `name`, which ends at `to`; breaks at the target.
-    pub(crate) fn apply(&mut self, name: &str, body: Bytes, to: Position) -> Result<ControlFlow<()>, Error> {
-        let (store, mut reader) = (&mut self.store, Reader::new(body));
-        while store.applied() < to.index {
-            let Batch { commands, end } =
-                Batch::read(&mut reader).map_err(|why| Error::damaged(name, why))?;
-            if end.index <= store.applied() {
-                return Err(Error::damaged(name, "its batches are out of order"));
-            }
-            if matches!(self.target, Target::Time(at) if end.time.min(to.time) > at) {
-                return Ok(ControlFlow::Break(()));
-            }
-            for (command, is_write) in &commands {
-                if *is_write && self.target == Target::Revision(store.revision().unsigned_abs()) {
-                    return Ok(ControlFlow::Break(()));
-                }
-                let reply = store.apply(end.index, command, Audience::None);
-                if Store::is_unknown(&reply) {
-                    return Err(Error::Other(format!("{name} needs a newer release of Synod")));
-                }
-                if Store::is_unreadable(&reply) {
-                    return Err(Error::Other("a temporary file cannot be read; check the disk".to_owned()));
-                }
-                self.time = self.time.max(end.time);
-            }
-            // Compactions free memory and disk space, as they did in the cluster.
-            while store.scrub(1 << 16) {}
-            if let Some(reclaim) = store.take_reclaim() {
-                store.reclaimed(&reclaim.run());
-                // Space that is not freed now is freed at the end.
-                let _ = store.files().map(|files| files.sweep());
-            }
-            if !Position::of(store, end.time).matches(&end) {
-                return Err(Error::damaged(name, "its commands lead to another state than the cluster had"));
-            }
+        if replay.store.revision().unsigned_abs() != revision {
+            let last = path[path.len() - 1];
+            return Err((
+                last,
+                Error::damaged(
+                    &bucket.full_name(&last.name()),
+                    "it holds other revisions than its name says",
+                ),
+            ));
         }
-        Ok(ControlFlow::Continue(()))
+        Ok(replay)
     }
 }

@@ -1,62 +1,103 @@
 //! Deletes what no restore within the retention period needs.
 //!
-//! The *horizon* is the time of the newest whole base from before the period, and never later than the current base.
-//! Only older objects are deleted, so the newest state stays restorable however old it is.
+//! The *horizon* is the index of a whole base from before the period, and never later than the current base. Only older
+//! objects are deleted, so the newest state stays restorable however old it is.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use crate::names::{BASES, CHANGES, Object, PARTS, Position, group};
+use synod_core::Index;
+
+use crate::base::Base;
+use crate::bucket::objects;
+use crate::envelope::{Compression, Metadata};
+use crate::error::unless_lost;
+use crate::host::PAGE_ENTRIES;
+use crate::mutants::Mutant;
+use crate::names::{self, CHANGES, Object, PARTS};
 use crate::{Bucket, Error, Timestamp};
 
-/// The horizon for a period that begins at `cutoff`; `None` if the `current` base is no longer whole.
-pub(crate) async fn horizon(
-    bucket: &Bucket,
-    current: Object,
-    cutoff: Timestamp,
-) -> Result<Option<Timestamp>, Error> {
-    let bases = bucket.objects(BASES).await?;
-    if !bases.contains(&current) || !is_whole(bucket, current).await? {
-        return Ok(None);
-    }
-    // A later leader's base counts too: its clock may be behind.
-    let cutoff =
-        bases.iter().filter(|base| **base >= current).map(|base| base.to.time).fold(cutoff, Ord::min);
-    for base in bases.into_iter().rev() {
-        if base.to.time <= cutoff && (base == current || is_whole(bucket, base).await?) {
-            return Ok(Some(base.to.time));
-        }
-    }
-    Ok(Some(Timestamp(0)))
+/// A base is from before the period only if all clocks agree.
+#[derive(Clone, Copy)]
+pub(crate) struct Clocks {
+    /// The earlier of the leader's time and the bucket's.
+    pub(crate) wall: Timestamp,
+    /// The cluster's age, which cannot jump.
+    pub(crate) age: Duration,
 }
 
-async fn is_whole(bucket: &Bucket, base: Object) -> Result<bool, Error> {
-    let found = BTreeSet::from_iter(bucket.names(&base.directory()).await?);
-    Ok(base.parts().all(|part| found.contains(&part)))
+pub(crate) async fn run(
+    bucket: &Bucket,
+    current: Object,
+    clocks: Clocks,
+    period: Duration,
+) -> Result<(), Error> {
+    let (bases, mut horizons) = bucket.bases().await?;
+    let last = horizons.last().copied().unwrap_or_default();
+    let mut old = Vec::new();
+    let is_candidate =
+        |it: &&Object| it.to.index > last && **it <= current && it.to.time <= clocks.wall.minus(period);
+    for base in bases.iter().skip(1).filter(is_candidate) {
+        let Some(envelope) = unless_lost(bucket.get(&base.name()).await)? else { continue };
+        let age = clocks.age.saturating_sub(envelope.metadata.age().unwrap_or_default());
+        if age < period && !Mutant::TrustsClocks.is_on() {
+            break;
+        }
+        old.push(*base);
+    }
+    let mut horizon = last.min(current.to.index);
+    for base in old.into_iter().rev() {
+        if can_cut_at(bucket, base).await? {
+            horizon = base.to.index;
+            break;
+        }
+    }
+    assert!(horizon <= current.to.index, "the newest state never expires");
+    let name = names::horizon(horizon);
+    let notice = bucket.seal(&name, &Metadata::default(), &[], Compression::Fast);
+    // Readers learn first that the objects are not lost. But a full bucket needs the deletions first.
+    let is_announced = horizon <= last || bucket.put(&name, &notice).await.is_ok();
+    prune(bucket, &bases, horizon, current).await?;
+    if !is_announced {
+        bucket.put(&name, &notice).await?;
+    }
+    horizons.retain(|it| *it < horizon);
+    bucket.delete(horizons.into_iter().map(names::horizon)).await
+}
+
+/// Whether a base is whole, and later changes need no older one: a deposed leader's base may lie beside the chain.
+async fn can_cut_at(bucket: &Bucket, base: Object) -> Result<bool, Error> {
+    let parts = bucket.list(&base.directory()).await?;
+    let Some(found) = unless_lost(Base::read(bucket, base, &parts).await)? else {
+        return Ok(Mutant::CutsAtBrokenBase.is_on());
+    };
+    let mut later = bucket.page(CHANGES, &names::by_index(base.to.index.next())).await?;
+    if found.metadata.age().is_none() {
+        later.extend(bucket.page(CHANGES, &names::group(base.to.time)).await?);
+    }
+    let spans = |it: &&Object| (it.start().index..it.to.index).contains(&base.to.index);
+    Ok(objects(&later).iter().filter(spans).all(|it| (it.run, it.start()) == (base.run, base.to)))
 }
 
 /// Deletes the objects before the horizon, and the parts of bases that were abandoned before the `current` one.
-pub(crate) async fn prune(bucket: Bucket, current: Object, horizon: Timestamp) -> Result<(), Error> {
-    let has_expired = |object: &Object| object.to.time < horizon && *object < current;
-    let (expired, kept): (Vec<_>, Vec<_>) = bucket.objects(BASES).await?.into_iter().partition(has_expired);
-    bucket.delete(expired.iter().map(Object::name).collect()).await?;
+async fn prune(bucket: &Bucket, bases: &[Object], horizon: Index, current: Object) -> Result<(), Error> {
+    let (expired, kept) = bases.split_at(bases.partition_point(|it| it.to.index < horizon));
+    bucket.delete(expired.iter().map(Object::name)).await?;
     let kept: BTreeSet<String> = kept.iter().map(Object::directory).collect();
-    for directory in bucket.directories(PARTS).await? {
-        if !kept.contains(&directory) && origin(&directory).is_some_and(|it| it < (current.run, current.to)) {
-            bucket.delete(bucket.names(&directory).await?).await?;
+    let is_unused = |name: &String| {
+        names::parse_part(name)
+            .is_some_and(|(directory, at)| at.index < current.to.index && !kept.contains(directory))
+    };
+    bucket.delete(bucket.list(PARTS).await?.into_iter().map(|it| it.name).filter(is_unused)).await?;
+    let mut after = String::new();
+    loop {
+        let mut page = bucket.page(CHANGES, &after).await?;
+        let changes = objects(&page);
+        let count = changes.partition_point(|it| it.to.index < horizon);
+        bucket.delete(changes[..count].iter().map(Object::name)).await?;
+        if page.len() < PAGE_ENTRIES || (count == 0 && !changes.is_empty()) {
+            return Ok(());
         }
+        after = page.pop().expect("the page is full").name;
     }
-    for directory in bucket.directories(CHANGES).await? {
-        if directory <= group(horizon) {
-            let mut changes = bucket.objects(&directory).await?;
-            changes.retain(has_expired);
-            bucket.delete(changes.iter().map(Object::name).collect()).await?;
-        }
-    }
-    Ok(())
-}
-
-/// The run and the position of a directory of parts.
-fn origin(directory: &str) -> Option<(u64, Position)> {
-    let mut fields = directory.split(['/', '_']).skip(1);
-    Some((fields.next()?.parse().ok()?, Position::parse(fields.next()?)?))
 }

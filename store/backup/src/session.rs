@@ -1,300 +1,328 @@
-//! What one leader uploads: changes at a fixed interval, and beside them bases and the retention.
+//! What one leader uploads to one directory: changes at a fixed interval, and beside them bases, audits and the retention.
 //!
-//! No lock and no conditional write is needed. Only committed commands are uploaded, and an object's name states its
-//! content, so a stale leader can only add a second copy of the same history. The head is a hint: an old one costs a
-//! repeated upload or a new base.
+//! No lock and no conditional write is needed, and no object is replaced. Only committed commands are uploaded, an
+//! object's name states its content, and the log index decides what is newest. So a deposed leader can only add a second
+//! copy of the same history.
 
-use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::cell::{Cell, RefCell};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
-use futures_util::FutureExt;
-use synod_core::{Index, Machine, Wire};
+use synod_core::{Index, Machine};
 use synod_kv::Store;
 use synod_kv::snapshot::FrozenStore;
-use tokio::sync::watch;
-use tokio::task::{JoinError, JoinSet};
+use tokio::sync::{Notify, watch};
 
-use crate::envelope::{Compression, Links};
-use crate::error::flatten;
+use crate::audit::{self, Audit};
+use crate::catalog::Scope;
+use crate::chain::Chain;
+use crate::envelope::{Compression, Metadata};
 use crate::health::Activity;
-use crate::names::{BASES, HEAD, Head, Kind, Object, group};
-use crate::{Backup, Bucket, Error, Position, Source, Timestamp, base, retention};
+use crate::host::{Source, timeout};
+use crate::journal::Cut;
+use crate::mutants::Mutant;
+use crate::names::{Kind, Object};
+use crate::tracker::Tracker;
+use crate::{Backup, Bucket, Catalog, Error, QUIET, base, ledger, retention};
 
-/// The time between uploads. It leaves the bucket 600 ms of the second that may be lost.
-pub(crate) const INTERVAL: Duration = Duration::from_millis(400);
-/// The head is written at least so often, so that an idle cluster notices a failing bucket too.
-const HEAD_EVERY: Duration = Duration::from_secs(10);
-/// The longest time between two checks of a backup's base and retention.
-const UPKEEP_INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// The age of a backup's base at which any change causes a new one.
-const BASE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// From this age on, a base is replaced when the changes outweigh both it and `REPLAY_BYTES_MIN`.
-const BASE_AGE_MIN: Duration = Duration::from_secs(600);
-const REPLAY_BYTES_MIN: u64 = 256 << 20;
-/// What one more request costs a restore, in bytes.
-const REQUEST_BYTES: u64 = 32 << 10;
-/// How far a backup's times may be ahead of the leader's clock before it continues with a new base.
-const CLOCK_SKEW_MAX: Duration = Duration::from_secs(300);
+/// The longest time until the backup's uploader looks for new changes.
+const POLL_MAX: Duration = Duration::from_secs(1);
+/// After such a pause in the writes, a marker follows the last changes, so that their loss shows.
+const MARKER_AFTER: Duration = Duration::from_secs(5);
+/// The longest time between two deletions of a backup's expired objects.
+const RETENTION_INTERVAL_MAX: Duration = Duration::from_secs(1800);
 
 pub(crate) struct Session<'a, S> {
+    tracker: &'a Tracker<'a, S>,
     backup: &'a Backup,
-    source: &'a S,
+    id: u64,
     bucket: Bucket,
-    head: Head,
-    links: Links,
-    /// What the bucket's head says, and since when.
-    saved: (Head, Links, Instant),
+    chain: RefCell<Chain>,
     /// Why the run cannot be continued.
-    broken: Option<&'static str>,
-    /// At most one task of each kind.
-    base: JoinSet<Result<(Object, u64), Error>>,
-    inspection: JoinSet<Result<(Object, Option<Timestamp>), Error>>,
-    pruning: JoinSet<Result<(), Error>>,
-    upkeep_at: Instant,
+    broken: Cell<Option<&'static str>>,
+    /// The state for the next base, on its way to `upload_bases`.
+    frozen: Cell<Option<(FrozenStore, Object, Metadata)>>,
+    base_wanted: Notify,
+    is_base_in_progress: Cell<bool>,
+    /// When the last upload of changes or of a marker began.
+    uploaded_at: Cell<Option<Duration>>,
+    /// Whether the last object has writes, and so needs a successor.
+    needs_marker: Cell<bool>,
     /// Kept for its allocation.
-    body: Vec<u8>,
+    body: Cell<Vec<u8>>,
 }
 
 impl<'a, S: Source> Session<'a, S> {
     /// Finds where the last leader stopped.
-    pub(crate) async fn resume(backup: &'a Backup, source: &'a S, bucket: Bucket) -> Result<Self, Error> {
-        let (found, bases) = tokio::join!(bucket.head(), bucket.objects(BASES));
-        let bases = bases?;
-        let (mut head, mut links) = match found {
-            Err(error) if error.is_loss() => {
-                let horizon = bases.first().map(|base| base.to.time).unwrap_or_default();
-                (Head { horizon, ..Head::default() }, Links::default())
-            }
-            found => found?,
-        };
-        let saved = (head, links, Instant::now());
-        let mut reached = BTreeSet::from([head.tip]);
-        let recent = bucket.objects(&group(head.tip.time)).await?;
-        for changes in &recent {
-            if changes.run == head.run && reached.contains(&changes.start()) {
-                reached.insert(changes.to);
-                (head.tip, links.changes) = (changes.to, Some(*changes));
-            }
-        }
-        links.base = links.base.filter(|base| bases.contains(base));
-        let newest_run = bases.last().map_or(0, |base| base.run);
-        let broken = if head.run == 0 || head.run < newest_run {
-            Some("the head is missing or out of date")
-        } else if links.changes.is_some_and(|last| !recent.contains(&last)) {
-            Some("the last changes are missing")
-        } else {
-            (head.key != bucket.key.as_ref().map(|key| key.id)).then_some("the key has changed")
-        };
-        head.run = head.run.max(newest_run);
-        // The last leader may have uploaded commands that this member had not applied yet.
-        if source.confirm().await? != bucket.cluster {
-            return Err(Error::Other("the backup ID has changed".to_owned()));
-        }
-        let ((base, inspection, pruning, body), upkeep_at) = (Default::default(), Instant::now());
-        Ok(Session {
+    pub(crate) async fn resume(tracker: &'a Tracker<'a, S>) -> Result<Self, Error> {
+        let Tracker { backup, source, .. } = *tracker;
+        let client = backup.client.clone()?;
+        let id = register(backup, source).await?;
+        let cluster = format!("{:016x}-{id:016x}", source.cluster());
+        backup.health.lock().cluster.clone_from(&cluster);
+        let session = Session {
+            tracker,
             backup,
-            source,
-            bucket,
-            head,
-            links,
-            saved,
-            broken,
-            base,
-            inspection,
-            pruning,
-            upkeep_at,
-            body,
+            id,
+            bucket: Bucket { client, cluster, key: backup.options.key.clone() },
+            chain: RefCell::default(),
+            broken: Cell::new(None),
+            frozen: Cell::new(None),
+            base_wanted: Notify::new(),
+            is_base_in_progress: Cell::new(false),
+            uploaded_at: Cell::new(None),
+            needs_marker: Cell::new(false),
+            body: Cell::default(),
+        };
+        session.check_ledger()?;
+        let mut catalog = Catalog::read_scope(&session.bucket, Scope::newest(0), QUIET).await?;
+        if catalog.stranded().is_some() {
+            catalog = Catalog::read_scope(&session.bucket, Scope::newest(1), QUIET).await?;
+        }
+        if catalog.is_encrypted && !source.read(|it| ledger::is_encrypted(it, &backup.options.url)) {
+            source.commit(ledger::set_encrypted(&backup.options.url)).await?;
+        }
+        // Also applies what the last leader has uploaded.
+        audit::check_history(tracker, &session.bucket, &catalog.objects).await?;
+        session.broken.set(session.adopt(&catalog).err());
+        Ok(session)
+    }
+
+    /// Takes over the newest chain; returns why it cannot be continued.
+    fn adopt(&self, catalog: &Catalog) -> Result<(), &'static str> {
+        let mut chain = self.chain.borrow_mut();
+        let path = catalog.reachable().last().and_then(|last| catalog.path_to(last)).unwrap_or_default();
+        let Some((base, changes)) = path.split_first() else {
+            chain.run = catalog.objects.iter().map(|it| it.run).max().unwrap_or(0);
+            return Err("the bucket has no complete base");
+        };
+        *chain = Chain::new(base.run, base.to);
+        changes.iter().for_each(|it| chain.push(*it, catalog.size(it), catalog.size(it)));
+        if catalog.losses.keys().any(|lost| lost.to.index > chain.tip.index) {
+            tracing::error!(problems = catalog.problems().join("; "), "the backup has lost an object");
+            self.backup.health.lock().losses += 1;
+        }
+        let base = &catalog.bases[base];
+        if base.key != self.bucket.key.as_ref().map(|key| key.id) {
+            return Err("the key has changed");
+        }
+        if base.object.to.index >= self.tracker.hole.get() {
+            chain.set_base(base.clone());
+        }
+        Ok(())
+    }
+
+    /// Whether this member may upload the state that it has applied so far.
+    fn check_ledger(&self) -> Result<(), Error> {
+        let lacks_key = self.bucket.key.is_none() && !Mutant::PlainWithoutKey.is_on();
+        self.tracker.source.read(|store| {
+            if lacks_key && ledger::is_encrypted(store, &self.backup.options.url) {
+                return Err(Error::Key(
+                    "the backup is encrypted, but this member has no --backup-key-file: restart it with the key, or \
+                     use another --backup-url"
+                        .to_owned(),
+                ));
+            }
+            let has_same_id = ledger::id(store) == Some(self.id);
+            has_same_id.then_some(()).ok_or_else(|| Error::Other("the backup ID has changed".to_owned()))
         })
     }
 
     /// Uploads until `ending`, and once more.
-    pub(crate) async fn run(mut self, mut ending: watch::Receiver<bool>) -> Result<(), Error> {
+    pub(crate) async fn run(self, ending: watch::Receiver<bool>) -> Result<(), Error> {
+        let audit = Audit::new(self.tracker, &self.bucket, &self.chain);
+        tokio::select! {
+            biased;
+            outcome = self.upload_until(ending) => outcome,
+            outcome = self.upload_bases() => outcome,
+            outcome = audit.run() => outcome,
+            outcome = self.delete_expired(&audit) => outcome,
+        }
+    }
+
+    async fn upload_until(&self, mut ending: watch::Receiver<bool>) -> Result<(), Error> {
+        let Backup { host, options, journal, .. } = self.backup;
         while !*ending.borrow() {
-            let next = tokio::time::Instant::now() + INTERVAL;
-            let outcome = self.step().await;
-            self.backup.health.lock().record(Activity::Changes, outcome);
-            // Also after a failure: a full bucket needs its retention most.
-            self.upkeep().await;
-            let _ = tokio::time::timeout_at(next, ending.changed()).await;
+            self.check_ledger()?;
+            let started = host.uptime();
+            self.backup.record(Activity::Changes, self.step(started).await);
+            let due = self.uploaded_at.get().map(|at| at + options.interval).filter(|due| *due > started);
+            let next = due.unwrap_or(started + options.interval).min(started + POLL_MAX);
+            timeout(&**host, next.saturating_sub(host.uptime()), ending.changed()).await;
         }
-        self.upload_changes(self.backup.journal.cut()).await?;
-        if self.links.base.is_none() {
-            self.finish_base().await;
-        }
-        // Otherwise the head is the next leader's.
-        if self.broken.is_none() && self.source.deposed().now_or_never().is_none() {
-            self.save_head().await?;
+        let cut = journal.cut();
+        self.upload_changes(cut).await?;
+        self.upload_marker(cut).await?;
+        while self.is_base_in_progress.get() && self.chain.borrow().base.is_none() {
+            host.sleep(POLL_MAX / 20).await;
         }
         Ok(())
     }
 
-    pub(crate) async fn step(&mut self) -> Result<(), Error> {
-        if let Some(outcome) = self.base.try_join_next() {
-            self.base_ended(outcome);
+    async fn step(&self, started: Duration) -> Result<(), Error> {
+        let Backup { options, journal, health, .. } = self.backup;
+        let (cut, pause) = (journal.cut(), self.uploaded_at.get().map_or(Duration::MAX, |at| started - at));
+        let is_idle = cut.at.index <= self.chain.borrow().tip.index;
+        if !is_idle && (pause >= options.interval || journal.is_filling()) {
+            self.upload_changes(cut).await?;
+            self.uploaded_at.set(Some(started));
         }
-        if self.head.tip.time.minus(CLOCK_SKEW_MAX) > Timestamp::now() {
-            self.broken = Some("the clock went back");
+        if let Some(reason) = self.broken.get() {
+            // A bucket that is slower than the writes would otherwise never get a whole base.
+            return if self.is_base_in_progress.get() { Ok(()) } else { self.begin_run(reason).await };
         }
-        let (started, before) = (Instant::now(), self.head.tip);
-        self.upload_changes(self.backup.journal.cut()).await?;
-        if let Some(reason) = self.broken {
-            return self.begin_run(reason).await;
+        let tip = self.chain.borrow().tip;
+        if self.chain.borrow().base.is_some() || Mutant::ReportsWithoutBase.is_on() {
+            health.lock().set_restorable(tip.revision, (tip.index >= cut.at.index).then_some(started));
         }
-        if self.links.base.is_some() {
-            let mut health = self.backup.health.lock();
-            (health.complete_at, health.revision) = (Some(started), self.head.tip.revision);
+        if is_idle && self.needs_marker.get() && pause >= options.interval + MARKER_AFTER {
+            self.upload_marker(cut).await?;
         }
-        let (head, links, at) = self.saved;
-        let has_paused = self.head.tip == before && self.head != head;
-        if has_paused || links.base != self.links.base || at.elapsed() >= HEAD_EVERY {
-            self.save_head().await?;
-        }
-        if self.base.is_empty() && self.is_base_due() {
-            let (state, at) = self.source.freeze().await?;
-            self.upload_changes(at).await?;
-            if self.broken.is_none() {
-                self.begin_base(state);
+        let is_due = self.chain.borrow().is_base_due(self.tracker.age(), options);
+        if is_due && !self.is_base_in_progress.get() && cut.at.index >= self.tracker.hole.get() {
+            let (state, cut, metadata) = self.freeze().await?;
+            self.upload_changes(cut).await?;
+            if self.broken.get().is_none() {
+                self.begin_base(state, cut, metadata);
             }
         }
         Ok(())
     }
 
-    async fn upload_changes(&mut self, until: Position) -> Result<(), Error> {
-        while self.broken.is_none() {
-            let from = self.head.tip;
-            self.backup.journal.set_uploaded(Some(from.index));
-            // The next leader lists only the group that the head names.
-            if group(from.time) != group(self.saved.0.tip.time) {
-                self.save_head().await?;
-            }
-            if from.matches(&until) {
+    async fn upload_changes(&self, until: Cut) -> Result<(), Error> {
+        let (journal, mut body) = (&self.backup.journal, self.body.take());
+        while self.broken.get().is_none() {
+            let Chain { run, tip: from, links, .. } = *self.chain.borrow();
+            journal.set_uploaded(Some(from.index));
+            if from.index >= until.at.index {
                 break;
             }
-            let Some(to) = self.backup.journal.read(&from, &until, &mut self.body) else {
-                self.broken = Some("this member does not have the changes since the last upload");
+            let Some(Cut { at: to, head }) = journal.read(&from, &until.at, &mut body) else {
+                self.broken.set(Some("this member does not have the changes since the last upload"));
                 break;
             };
-            // Retention relies on times that never decrease within a run.
-            let to = Position { time: to.time.max(from.time), ..to };
-            let changes = Object { run: self.head.run, to, kind: Kind::Changes { from } };
-            self.put(&changes.name(), self.links, &self.body).await?;
-            (self.head.tip, self.links.changes) = (to, Some(changes));
-            self.head.replay_bytes += self.body.len() as u64 + REQUEST_BYTES;
+            let changes = Object { run, to, kind: Kind::Changes { from } };
+            let bytes = self.put(changes, &Metadata { links, head, ..Metadata::default() }, &body).await?;
+            self.chain.borrow_mut().push(changes, bytes, body.len() as u64);
+            self.needs_marker.set(to.revision != from.revision);
+        }
+        self.body.set(body);
+        Ok(())
+    }
+
+    async fn upload_marker(&self, Cut { at, head }: Cut) -> Result<(), Error> {
+        let Chain { run, tip, links, .. } = *self.chain.borrow();
+        if tip.matches(&at) && self.needs_marker.get() {
+            let marker = Object { run, to: tip, kind: Kind::Marker };
+            self.put(marker, &Metadata { links, head, ..Metadata::default() }, &[]).await?;
+            self.needs_marker.set(false);
         }
         Ok(())
     }
 
-    async fn put(&self, name: &str, links: Links, body: &[u8]) -> Result<(), Error> {
-        let sealed = self.bucket.seal(name, links, body, Compression::Fast);
-        let bytes = sealed.len() as u64;
-        self.bucket.put(name, sealed).await?;
+    async fn put(&self, object: Object, metadata: &Metadata, body: &[u8]) -> Result<u64, Error> {
+        self.check_ledger()?;
+        let name = object.name();
+        let bytes =
+            self.bucket.put(&name, &self.bucket.seal(&name, metadata, body, Compression::Fast)).await?;
         self.backup.health.lock().uploaded_bytes += bytes;
-        Ok(())
+        Ok(bytes)
     }
 
-    async fn save_head(&mut self) -> Result<(), Error> {
-        self.put(HEAD, self.links, &self.head.to_bytes()).await?;
-        self.saved = (self.head, self.links, Instant::now());
-        Ok(())
+    async fn freeze(&self) -> Result<(FrozenStore, Cut, Metadata), Error> {
+        let journal = self.backup.journal.clone();
+        let freeze = move |store: &Store| {
+            journal.end_batch(store);
+            (store.freeze(), journal.cut(), Metadata::of(store))
+        };
+        self.tracker.source.between_batches(freeze).await
     }
 
     /// Starts again from the current state.
-    async fn begin_run(&mut self, reason: &str) -> Result<(), Error> {
-        // A bucket that is slower than the writes would otherwise never get a whole base.
-        self.finish_base().await;
-        self.source.confirm().await?;
-        let (is_first, start, now) = (self.head.run == 0, self.backup.journal.start(), Timestamp::now());
-        let (state, mut tip) = match is_first && start.index == Index::ZERO {
-            // The very first writes of a new cluster can be restored one by one, too.
-            true => (Store::new().freeze(), start),
-            false => self.source.freeze().await?,
-        };
-        tip.time = tip.time.min(now);
-        let (run, key) = (now.0.max(self.head.run + 1), self.bucket.key.as_ref().map(|key| key.id));
-        let head = Head { run, tip, key, horizon: self.head.horizon.min(tip.time), replay_bytes: 0 };
-        self.put(HEAD, Links::default(), &head.to_bytes()).await?;
-        if !is_first {
-            let (after, before) = (self.head.tip.revision, tip.revision);
+    async fn begin_run(&self, reason: &str) -> Result<(), Error> {
+        self.tracker.source.barrier().await?;
+        let Chain { run: last_run, tip: last, .. } = *self.chain.borrow();
+        let start = self.backup.journal.start();
+        let (state, cut, metadata) =
+            match last_run == 0 && start.index.max(self.tracker.hole.get()) == Index::ZERO {
+                // The very first writes of a new cluster can be restored one by one, too.
+                true => (Store::new().freeze(), Cut { at: start, head: None }, Metadata::default()),
+                false => self.freeze().await?,
+            };
+        let run = self.backup.host.now().0.max(last_run + 1);
+        // Until the base is complete, this shows a restore that the older ones are not the newest state.
+        let marker = Object { run, to: cut.at, kind: Kind::Marker };
+        self.put(marker, &Metadata { head: cut.head, ..Metadata::default() }, &[]).await?;
+        if last_run != 0 {
+            let (after, before) = (last.revision, cut.at.revision);
             tracing::warn!(reason, after, before, "the backup has a gap; continuing with a new base");
             self.backup.health.lock().gaps += 1;
         }
-        (self.head, self.links, self.broken) = (head, Links::default(), None);
-        self.saved = (head, self.links, Instant::now());
-        self.begin_base(state);
+        // The old chain is no longer audited.
+        self.backup.health.lock().revision = 0;
+        self.chain.replace(Chain::new(run, cut.at));
+        self.broken.set(None);
+        self.needs_marker.set(false);
+        self.begin_base(state, cut, metadata);
         Ok(())
     }
 
-    fn is_base_due(&self) -> bool {
-        let Some(base) = self.links.base else { return true };
-        let is_older = |age| base.to.time <= Timestamp::now().minus(age);
-        let is_outweighed = self.head.replay_bytes > base.base_bytes().max(REPLAY_BYTES_MIN);
-        let is_old = is_older(BASE_AGE_MAX.min(self.backup.options.retention / 2));
-        base.to != self.head.tip && (is_old || (is_outweighed && is_older(BASE_AGE_MIN)))
+    fn begin_base(&self, state: FrozenStore, cut: Cut, metadata: Metadata) {
+        let Chain { run, tip, links, .. } = *self.chain.borrow();
+        assert!(tip.matches(&cut.at), "a base is the state at the tip");
+        let base = Object { run, to: tip, kind: Kind::Base { nonce: self.backup.host.random(), bytes: 0 } };
+        let age_ms = Some(self.tracker.age().as_millis() as u64);
+        self.frozen.set(Some((state, base, Metadata { links, age_ms, ..metadata })));
+        self.is_base_in_progress.set(true);
+        self.base_wanted.notify_one();
     }
 
-    /// `state` is the one at the tip.
-    fn begin_base(&mut self, state: FrozenStore) {
-        self.head.replay_bytes = 0;
-        self.base.spawn(base::upload(self.bucket.clone(), self.head, self.links, state));
-    }
-
-    pub(crate) async fn finish_base(&mut self) {
-        if let Some(outcome) = self.base.join_next().await {
-            self.base_ended(outcome);
+    async fn upload_bases(&self) -> Result<(), Error> {
+        loop {
+            self.base_wanted.notified().await;
+            let (state, base, metadata) = self.frozen.take().expect("a state comes with the notification");
+            let outcome = base::upload(self.backup, &self.bucket, base, metadata, state).await;
+            match self.backup.record(Activity::Base, outcome) {
+                Some(base) if base.object.to.index >= self.tracker.hole.get() => {
+                    let (revision, bytes) = (base.object.to.revision, base.stored_bytes());
+                    tracing::info!(cluster = self.bucket.cluster, revision, bytes, "uploaded a backup base");
+                    let mut chain = self.chain.borrow_mut();
+                    chain.set_base(base);
+                    self.backup.health.lock().set_restorable(chain.tip.revision, None);
+                }
+                // Changes after it were lost meanwhile.
+                Some(_) => {}
+                None => self.backup.host.sleep(POLL_MAX).await,
+            }
+            self.backup.health.lock().base_bytes = None;
+            self.is_base_in_progress.set(false);
         }
     }
 
-    fn base_ended(&mut self, outcome: Result<Result<(Object, u64), Error>, JoinError>) {
-        let mut health = self.backup.health.lock();
-        let Some((base, bytes)) = health.record(Activity::Base, flatten(outcome)) else {
-            // It is still due.
-            self.head.replay_bytes += self.links.base.map_or(0, |it| it.base_bytes()).max(REPLAY_BYTES_MIN);
-            return;
-        };
-        tracing::info!(
-            cluster = self.bucket.cluster,
-            revision = base.to.revision,
-            bytes,
-            "uploaded a backup base"
-        );
-        health.uploaded_bytes += bytes;
-        self.links.base = Some(base);
-    }
-
-    /// Checks from time to time that the base is still there, and then deletes what has expired.
-    async fn upkeep(&mut self) {
-        let record = |outcome| self.backup.health.lock().record(Activity::Retention, outcome);
-        if let Some(outcome) = self.pruning.try_join_next() {
-            record(flatten(outcome));
-        }
-        match self.inspection.try_join_next().map(flatten) {
-            Some(Err(error)) => _ = record(Err(error)),
-            Some(Ok((base, horizon))) if Some(base) == self.links.base => self.inspected(base, horizon).await,
-            _ => {}
-        }
-        let is_due =
-            Instant::now() >= self.upkeep_at && self.inspection.is_empty() && self.pruning.is_empty();
-        if let Some(base) = self.links.base.filter(|_| is_due) {
-            let (bucket, period) = (self.bucket.clone(), self.backup.options.retention);
-            self.upkeep_at = Instant::now() + UPKEEP_INTERVAL_MAX.min(period / 4);
-            let cutoff = Timestamp::now().minus(period);
-            self.inspection
-                .spawn(async move { Ok((base, retention::horizon(&bucket, base, cutoff).await?)) });
-        }
-    }
-
-    async fn inspected(&mut self, base: Object, horizon: Option<Timestamp>) {
-        let Some(horizon) = horizon else {
-            self.broken = Some("the newest base has disappeared from the bucket");
-            return;
-        };
-        if horizon > self.head.horizon {
-            self.head.horizon = horizon;
-            if self.broken.is_none() {
-                // If the bucket is full, a later step saves it.
-                let _ = self.save_head().await;
+    /// Deletes only after an audit has found the newest state restorable, and no other writer.
+    async fn delete_expired(&self, audit: &Audit<'_, S>) -> Result<(), Error> {
+        let Backup { host, options, .. } = self.backup;
+        while options.retention != Duration::MAX {
+            let (current, bucket_time) = audit.passed().await;
+            let clocks = retention::Clocks { wall: host.now().min(bucket_time), age: self.tracker.age() };
+            let outcome = retention::run(&self.bucket, current, clocks, options.retention).await;
+            if self.backup.record(Activity::Retention, outcome).is_some() {
+                host.sleep(RETENTION_INTERVAL_MAX.min(options.retention / 8)).await;
             }
         }
-        self.pruning.spawn(retention::prune(self.bucket.clone(), base, horizon));
+        std::future::pending().await
     }
+}
+
+/// Records in the cluster what must be known before the first upload. Returns the backup ID.
+async fn register(backup: &Backup, source: &impl Source) -> Result<u64, Error> {
+    let url = &backup.options.url;
+    if backup.options.key.is_some() && !source.read(|store| ledger::is_encrypted(store, url)) {
+        source.commit(ledger::set_encrypted(url)).await?;
+    }
+    if backup.needs_new_id.load(Relaxed) || source.read(ledger::id).is_none() {
+        source.commit(source.read(|store| ledger::set_id(store, backup.host.random()))).await?;
+        backup.needs_new_id.store(false, Relaxed);
+    }
+    source.read(ledger::id).ok_or_else(|| Error::Other("the cluster has refused a backup ID".to_owned()))
 }

@@ -13,10 +13,10 @@ pub struct Timestamp(pub u64);
 synod_core::wire_number!(Timestamp);
 
 impl Timestamp {
-    /// The system's time.
+    /// The duration since an earlier time; zero for a later one.
     #[must_use]
-    pub fn now() -> Timestamp {
-        Timestamp(std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64)
+    pub fn since(self, earlier: Timestamp) -> Duration {
+        Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
 
     /// The time so much earlier.

@@ -2,14 +2,20 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
 use rustix::fs::Access;
 use serde_json::{Value, json};
-use synod_backup::{Bucket, Catalog, Key, Location, Range, Target, Timestamp};
+use synod_backup::host::Host;
+use synod_backup::{
+    Branch, Bucket, Catalog, Client, Key, Location, Range, Restore, Restored, System, Target, Timestamp,
+};
 use synod_core::Machine;
 use synod_etcd_files::image::Image;
+use synod_member::config::{age, time};
 
 use super::print;
 use super::progress::reporter;
@@ -21,8 +27,14 @@ use super::usage::Usage;
 pub enum Backup {
     /// Print the revisions and times that can be restored, and the gaps between them
     List(Source),
-    /// Read every object, and rehearse a restore; exits with 1 if an object is missing or damaged
-    Verify(Source),
+    /// Read every object, and rehearse a restore; exits with 1 if an object is lost, or the newest state cannot be restored
+    Verify {
+        #[command(flatten)]
+        source: Source,
+        /// Also fail if the newest state is older than this, such as 15m; an idle cluster uploads every 5 minutes
+        #[arg(long, value_name = "DURATION", value_parser = age)]
+        max_age: Option<Duration>,
+    },
     /// Write a snapshot file of the newest state, a revision or a time, for `snapshot restore` or etcdutl
     #[command(
         after_help = "Example:\n  synod backup restore s3://backups/prod --time '10m ago' --output backup.db\n  \
@@ -37,6 +49,9 @@ pub enum Backup {
         /// Restore the state at this time: 2026-03-01T14:30:00Z, '2026-03-01 16:30 +02:00', or '10m ago'
         #[arg(long, value_name = "T", value_parser = time)]
         time: Option<Timestamp>,
+        /// Which branch, if `backup list` shows that copies of the cluster have written to one directory
+        #[arg(long, value_name = "ID")]
+        branch: Option<String>,
         /// The snapshot file to write
         #[arg(short, long, value_name = "FILE")]
         output: PathBuf,
@@ -56,12 +71,6 @@ pub struct Source {
     key_file: Option<PathBuf>,
 }
 
-fn time(text: &str) -> Result<Timestamp, String> {
-    let Some(age) = text.trim().strip_suffix("ago") else { return text.parse() };
-    let age = synod_front::values::duration("time", &age.replace(' ', ""));
-    Ok(Timestamp::now().minus(age.map_err(|_| "expected an age such as 90s ago, 10m ago or 1h30m ago")?))
-}
-
 impl Source {
     /// The chosen clusters' backups: at least one.
     async fn buckets(&self) -> Result<Vec<Bucket>> {
@@ -69,32 +78,22 @@ impl Source {
         let read =
             |path| Key::read(path).map_err(|why| Usage(format!("--key-file={}: {why}", path.display())));
         let key = self.key_file.as_deref().map(read).transpose()?;
-        let all = Bucket::all(&location, key.as_ref()).await;
-        let mut buckets = all.with_context(|| format!("cannot list {location}"))?;
-        ensure!(
-            !buckets.is_empty(),
-            "no backup at {location}: expected the same URL as the members' --backup-url"
-        );
-        if let Some(wanted) = &self.cluster {
-            let found = names(&buckets);
-            buckets.retain(|bucket| bucket.cluster.contains(&wanted.to_lowercase()));
-            ensure!(!buckets.is_empty(), "--cluster={wanted}: {location} has only {found}");
-        }
-        Ok(buckets)
+        let all = async {
+            let client = Client::new(location.open()?, Arc::new(System));
+            let client = client.on_retry(|error| eprintln!("synod: warning: {error}; retrying"));
+            Bucket::all(&client, key.as_ref(), self.cluster.as_deref().unwrap_or_default()).await
+        };
+        all.await.with_context(|| format!("cannot list {location}"))
     }
-}
-
-fn names(buckets: &[Bucket]) -> String {
-    buckets.iter().map(|bucket| bucket.cluster.as_str()).collect::<Vec<_>>().join(", ")
 }
 
 pub(super) async fn run(format: Format, command: &Backup) -> Result<ExitCode> {
     match command {
         Backup::List(source) => list(format, source).await,
-        Backup::Verify(source) => verify(format, source).await,
-        Backup::Restore { source, revision, time, output } => {
+        Backup::Verify { source, max_age } => verify(format, source, *max_age).await,
+        Backup::Restore { source, revision, time, branch, output } => {
             let target = revision.map(Target::Revision).or(time.map(Target::Time));
-            restore(format, source, target.unwrap_or(Target::Newest), output).await
+            restore(format, source, target.unwrap_or(Target::Newest), branch.as_deref(), output).await
         }
     }
 }
@@ -103,33 +102,65 @@ async fn list(format: Format, source: &Source) -> Result<ExitCode> {
     let mut reports = Vec::new();
     for bucket in source.buckets().await? {
         let catalog = Catalog::read(&bucket, &reporter()).await?;
-        reports.push(Report { cluster: bucket.cluster, catalog, hash: None, other_key: 0 });
+        let branches = catalog.branches().await?;
+        reports.push(Report {
+            cluster: bucket.cluster,
+            age: age_of(&catalog),
+            catalog,
+            branches,
+            hash: None,
+            other_key: 0,
+        });
     }
     show(format, reports);
     Ok(ExitCode::SUCCESS)
 }
 
-async fn verify(format: Format, source: &Source) -> Result<ExitCode> {
+async fn verify(format: Format, source: &Source, max_age: Option<Duration>) -> Result<ExitCode> {
     let mut reports = Vec::new();
     for bucket in source.buckets().await? {
         reports.push(verify_one(&bucket).await.with_context(|| format!("cluster {}", bucket.cluster))?);
     }
-    let is_sound = reports.iter().all(|report| report.hash.is_some() && report.catalog.problems().is_empty());
+    let is_whole = |it: &Report| {
+        it.hash.is_some() && it.catalog.problems().is_empty() && it.catalog.stranded().is_none()
+    };
+    let (is_sound, is_shared) =
+        (reports.iter().all(is_whole), reports.iter().any(|it| !it.branches.is_empty()));
+    // The others are former clusters.
+    let age = reports.iter().filter_map(|it| it.age).min();
     show(format, reports);
     ensure!(is_sound, "the backup is incomplete or damaged");
+    ensure!(
+        !is_shared,
+        "copies of a cluster have written to one directory; choose the current one with --cluster"
+    );
+    if let Some((age, max_age)) = age.zip(max_age).filter(|(age, max_age)| age > max_age) {
+        bail!(
+            "the newest restorable state is {age:.0?} old, and --max-age is {max_age:?}; check `synod status`"
+        );
+    }
     Ok(ExitCode::SUCCESS)
 }
 
 async fn verify_one(bucket: &Bucket) -> Result<Report> {
-    let progress = reporter();
-    let mut catalog = Catalog::read(bucket, &progress).await?;
-    let (other_key, mut hash) = (catalog.check(&progress).await?, None);
+    let progress = &reporter();
+    let mut catalog = Catalog::read(bucket, progress).await?;
+    // Before the long work.
+    let age = age_of(&catalog);
+    let (other_key, branches, mut hash) = (catalog.check(progress).await?, catalog.branches().await?, None);
     if let Some(revision) = newest(&catalog) {
-        let (store, _) =
-            catalog.restore(Target::Revision(revision), &std::env::temp_dir(), &progress).await?;
-        hash = Some(store.view().hash_kv(0)?.hash);
+        let branch = branches.first().map(Branch::id);
+        let restore =
+            Restore { bucket, target: Target::Revision(revision), branch: branch.as_deref(), progress };
+        hash = Some(restore.run(&std::env::temp_dir()).await?.store.view().hash_kv(0)?.hash);
     }
-    Ok(Report { cluster: bucket.cluster.clone(), catalog, hash, other_key })
+    Ok(Report { cluster: bucket.cluster.clone(), age, catalog, branches, hash, other_key })
+}
+
+/// The age of the newest restorable state. The bucket's clock counts too, in case the leader's was ahead.
+fn age_of(catalog: &Catalog) -> Option<Duration> {
+    let time = catalog.ranges().last()?.to.time;
+    Some(System.now().since(catalog.modified.map_or(time, |it| it.min(time))))
 }
 
 fn newest(catalog: &Catalog) -> Option<u64> {
@@ -139,7 +170,9 @@ fn newest(catalog: &Catalog) -> Option<u64> {
 /// What `list` and `verify` print of one cluster.
 struct Report {
     cluster: String,
+    age: Option<Duration>,
     catalog: Catalog,
+    branches: Vec<Branch>,
     /// The HashKV after a rehearsed restore.
     hash: Option<u32>,
     /// Objects from before a change of the key.
@@ -165,6 +198,7 @@ impl Report {
                 "bases": range.bases,
             })
         };
+        let branch = |it: &Branch| json!({ "id": it.id(), "toRevision": it.to.revision, "toTime": it.to.time.to_string() });
         json!({
             "cluster": self.cluster,
             "bytes": self.catalog.bytes,
@@ -172,13 +206,16 @@ impl Report {
             "ranges": self.catalog.ranges().iter().map(range).collect::<Value>(),
             "newestRevision": newest(&self.catalog),
             "problems": self.catalog.problems(),
+            "unconnected": self.catalog.stranded().is_some(),
+            "branches": self.branches.iter().map(branch).collect::<Value>(),
+            "ageSeconds": self.age.map(|it| it.as_secs()),
             "hash": self.hash,
             "objectsWithOtherKey": self.other_key,
         })
     }
 
     fn text(&self) -> String {
-        let Report { cluster, catalog, hash, other_key } = self;
+        let Report { cluster, catalog, branches, hash, other_key, .. } = self;
         let encrypted = if catalog.is_encrypted { "encrypted" } else { "not encrypted" };
         let mut lines =
             vec![format!("cluster {cluster}: {}, {encrypted}", print::size(catalog.bytes as i64))];
@@ -191,7 +228,8 @@ impl Report {
             lines.push(format!("{revisions}, from {} to {}, bases: {bases}", from.time, to.time));
         }
         lines.extend(catalog.problems());
-        lines.extend(stranded(catalog));
+        lines.extend(catalog.stranded());
+        lines.extend(branches.iter().map(Branch::to_string));
         if *other_key > 0 {
             lines.push(format!("{other_key} objects predate this key; only their checksums were verified"));
         }
@@ -206,12 +244,13 @@ impl Report {
     }
 }
 
-fn stranded(catalog: &Catalog) -> Option<String> {
-    let revision = catalog.stranded()?;
-    Some(format!("later changes, up to revision {revision}, are not connected to a complete base"))
-}
-
-async fn restore(format: Format, source: &Source, target: Target, output: &Path) -> Result<ExitCode> {
+async fn restore(
+    format: Format,
+    source: &Source,
+    target: Target,
+    branch: Option<&str>,
+    output: &Path,
+) -> Result<ExitCode> {
     // Before the long work.
     let unwritable = || format!("cannot write {}", output.display());
     let directory = output.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -219,17 +258,11 @@ async fn restore(format: Format, source: &Source, target: Target, output: &Path)
     if output.exists() && !output.is_file() {
         bail!(Usage(format!("--output={}: expected the name of a regular file", output.display())));
     }
-    let buckets = source.buckets().await?;
-    let [bucket] = &buckets[..] else {
-        bail!(
-            "the URL holds several clusters: {}; see `synod backup list`, and choose with --cluster",
-            names(&buckets)
-        );
-    };
+    let bucket = &Bucket::only(source.buckets().await?, "--cluster")?;
 
     let progress = reporter();
-    let mut catalog = Catalog::read(bucket, &progress).await?;
-    let (store, time) = catalog.restore(target, directory, &progress).await?;
+    let Restored { store, time, warnings } =
+        Restore { bucket, target, branch, progress: &progress }.run(directory).await?;
     let (revision, hash) = (store.revision(), store.view().hash_kv(0)?.hash);
     // A restored cluster begins a new log, so any term will do.
     let image = Image::of(store.freeze(), 1);
@@ -237,13 +270,7 @@ async fn restore(format: Format, source: &Source, target: Target, output: &Path)
     saved.with_context(unwritable)?;
     drop(progress);
 
-    let is_past_end = |at| catalog.ranges().last().is_some_and(|range| range.to.time < at);
-    let remark = match target {
-        Target::Newest => stranded(&catalog),
-        Target::Time(at) if is_past_end(at) => Some(format!("the backup has no change after {time}")),
-        _ => None,
-    };
-    catalog.problems().into_iter().chain(remark).for_each(|line| eprintln!("synod: warning: {line}"));
+    warnings.iter().for_each(|line| eprintln!("synod: warning: {line}"));
     print::say(&match format {
         Format::Json => json!({ "revision": revision, "time": time.to_string(), "hash": hash }).to_string(),
         _ => format!("revision {revision} of {time} saved at {} (HashKV {hash})", output.display()),

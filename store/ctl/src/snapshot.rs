@@ -111,7 +111,8 @@ async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
         None if left > 0 || bytes == 0 => bail!("the snapshot ended {left} bytes too early"),
         None => {
             out.sync_all()?;
-            std::fs::rename(&part, file).with_context(|| format!("cannot write {}", file.display()))
+            synod_etcd_files::image::rename_durably(&part, file)
+                .with_context(|| format!("cannot write {}", file.display()))
         }
     });
     if let Err(error) = saved {

@@ -257,13 +257,31 @@ impl Image {
                 progress(done, total);
             }
             file.sync_all()?;
-            std::fs::rename(&part, path)
+            rename_durably(&part, path)
         });
         if written.is_err() {
             // Half of it is of no use to anybody.
             let _ = std::fs::remove_file(&part);
         }
         written
+    }
+}
+
+/// Renames a synced file, and syncs its directory.
+///
+/// # Errors
+/// If the disk fails.
+pub fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
+    std::fs::rename(from, to)?;
+    let directory = to.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    match std::fs::File::open(directory).and_then(|it| it.sync_all()) {
+        // A write-only directory cannot be opened, and some network file systems cannot sync one.
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput) =>
+        {
+            Ok(())
+        }
+        outcome => outcome,
     }
 }
 

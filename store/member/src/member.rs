@@ -228,6 +228,12 @@ async fn serve<P: Served>(
     let client_tls = settings.tls.clients.as_ref().map(|tls| tls.files()?.open()).transpose();
     let client_tls = client_tls.map_err(MemberError::Tls)?.map(|side| Arc::new(TlsPort::new(side, "client")));
     // Before the client ports open: a client is better refused than kept waiting.
+    let joins = tokio::select! {
+        joins = replace::from_backup::run::<P>(settings, &security), if loss.is_none() => joins?,
+        () = std::future::ready(()), if loss.is_some() => None,
+        _ = stopped.wait_for(|stop| *stop) => return Ok(()),
+    };
+    let settings = joins.as_ref().unwrap_or(settings);
     let admitted = tokio::select! {
         admitted = replace::prepare::<P>(settings, &security, loss) => admitted?,
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),

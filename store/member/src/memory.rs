@@ -11,14 +11,18 @@ pub(crate) fn limit() -> Option<u64> {
 fn limit_in(root: &Path, groups: &str) -> Option<u64> {
     let of_line = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (root, file) = match controllers {
-            "" => (root.to_owned(), "memory.max"),
-            "memory" => (root.join("memory"), "memory.limit_in_bytes"),
+        let (root, files) = match controllers {
+            "" => (root.to_owned(), &["memory.max", "memory.high"][..]),
+            _ if controllers.split(',').any(|it| it == "memory") => {
+                (root.join(controllers), &["memory.limit_in_bytes"][..])
+            }
             _ => return None,
         };
-        let read =
-            |group: &Path| std::fs::read_to_string(root.join(group).join(file)).ok()?.trim().parse().ok();
-        Path::new(group.trim_start_matches('/')).ancestors().filter_map(read).min()
+        let read = |group: &Path, file| {
+            std::fs::read_to_string(root.join(group).join(file)).ok()?.trim().parse().ok()
+        };
+        let groups = Path::new(group.trim_start_matches('/')).ancestors();
+        groups.flat_map(|group| files.iter().filter_map(move |file| read(group, file))).min()
     };
     groups.lines().filter_map(of_line).min()
 }
@@ -52,6 +56,10 @@ mod tests {
         assert_eq!(limit_in(root.path(), "0::/pods/one\n"), None);
         set("pods/memory.max", "1000\n");
         assert_eq!(limit_in(root.path(), "0::/pods/one\n"), Some(1000));
+        set("pods/one/memory.high", "800\n");
+        assert_eq!(limit_in(root.path(), "0::/pods/one\n"), Some(800));
+        set("cpu,memory/memory.limit_in_bytes", "600\n");
+        assert_eq!(limit_in(root.path(), "4:cpu,memory:/a\n"), Some(600));
         set("memory/memory.limit_in_bytes", "500\n");
         assert_eq!(limit_in(root.path(), "5:cpu:/a\n4:memory:/docker/abc\n"), Some(500));
     }

@@ -5,6 +5,7 @@
 //! simulator by a [`Simulator`].
 
 mod attack;
+mod backup;
 mod endure;
 
 mod generals;
@@ -109,6 +110,8 @@ enum Action {
     },
     /// Run one cluster for a long time with recurring faults, and replace lost members
     Endure(endure::Options),
+    /// Run the continuous backup and its restore against a bucket with faults
+    Backup(backup::Options),
     /// Race an attacker with a share of all hashing power against the honest chain of proof of work
     Attack(attack::Options),
     /// Run the Byzantine generals' algorithms: OM(m) with oral messages, SM(m) with signed ones
@@ -129,6 +132,7 @@ pub fn run(options: &Options) -> ExitCode {
         Some(Action::Merge { files, json, details }) => merge(files, *json, *details),
         Some(Action::Script { protocol, file }) => script::replay(protocol, file),
         Some(Action::Endure(options)) => endure::run(options),
+        Some(Action::Backup(options)) => backup::run(options),
         Some(Action::Attack(options)) => attack::run(options),
         Some(Action::Generals(options)) => generals::run(options),
         Some(Action::Papers(options)) => papers::run(options),

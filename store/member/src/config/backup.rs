@@ -1,47 +1,168 @@
-//! The flags of the continuous backup.
+//! The flags of the continuous backup, and of a start from one.
 
+use std::path::Path;
 use std::time::Duration;
 
-use synod_backup::{Key, Options};
-use synod_front::values::ConfigError;
+use synod_backup::host::Host;
+use synod_backup::{Key, Location, Options, System, Target, Timestamp};
+use synod_front::values::{self, ConfigError};
 
 use super::values::Values;
+use crate::layout::{has_member, is_vacant};
 use crate::protocol::{Chosen, Job, Served, ServedProtocol};
 
-/// Reads the flags; `None` without `--backup-url`.
+/// The longest `--backup-interval`.
+const INTERVAL_MAX: Duration = Duration::from_secs(3600);
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// The flags that decide which state is restored.
+const SELECTORS: [&str; 5] =
+    ["restore-revision", "restore-time", "restore-cluster", "restore-branch", "restore-bump-revision"];
+
+/// The `--backup-...` flags.
+#[derive(Clone, Debug)]
+pub struct BackupOptions {
+    pub(crate) location: Location,
+    pub(crate) options: Options,
+}
+
+/// The `--restore-...` flags.
+#[derive(Clone, Debug)]
+pub struct RestoreOptions {
+    pub(crate) location: Location,
+    pub(crate) key: Option<Key>,
+    pub(crate) target: Target,
+    pub(crate) cluster: String,
+    pub(crate) branch: Option<String>,
+    pub(crate) bump: u64,
+    /// Of the flags that all members must share; never zero.
+    pub(crate) digest: u64,
+}
+
+/// `None` without `--backup-url`. A member with data starts despite invalid flags, and reports a failing backup.
 pub(super) fn read(
+    values: &Values,
+    data_dir: &Path,
+    protocol: &ServedProtocol,
+    flags: &Chosen,
+) -> Result<Option<Result<BackupOptions, ConfigError>>, ConfigError> {
+    match read_backup(values, protocol, flags) {
+        Err(wrong) if !has_member(data_dir) => Err(wrong),
+        outcome => Ok(outcome.transpose()),
+    }
+}
+
+fn read_backup(
     values: &Values,
     protocol: &ServedProtocol,
     flags: &Chosen,
-) -> Result<Option<Options>, ConfigError> {
-    let url = values.get("backup-url");
-    if url.is_empty() {
-        let is_given = |flag: &&str| values.is_set(flag) && !values.get(flag).is_empty();
-        return match ["backup-retention", "backup-key-file"].into_iter().find(is_given) {
-            Some(flag) => Err(ConfigError::new(format!("--{flag} needs --backup-url"))),
-            None => Ok(None),
-        };
-    }
+) -> Result<Option<BackupOptions>, ConfigError> {
+    // The key alone may be that of a backup to restore.
+    let key_file = values.get("restore-url").is_empty().then_some("backup-key-file");
+    let dependents = ["backup-interval", "backup-retention"].into_iter().chain(key_file);
+    let Some(location) = location(values, "backup-url", dependents)? else { return Ok(None) };
     if let Some(why) = protocol.run(BackupObstacle(flags)) {
         return Err(ConfigError::new(format!(
             "--backup-url does not work with --protocol={}: {why}; use `synod snapshot save`",
             protocol.row.name
         )));
     }
-    let location = url.parse().map_err(|why| ConfigError::new(format!("--backup-url: {why}")))?;
-    let key = values.path("backup-key-file").map(|path| {
-        Key::read(&path)
-            .map_err(|why| ConfigError::new(format!("--backup-key-file={}: {why}", path.display())))
-    });
-    Ok(Some(Options { location, retention: retention(values)?, key: key.transpose()? }))
+    let interval = parsed(values, "backup-interval", |text| {
+        let interval = age(text).ok().filter(|it| (INTERVAL_MIN..=INTERVAL_MAX).contains(it));
+        interval.ok_or_else(|| "expected a duration from 100ms to 1h, such as 1s".to_owned())
+    })?;
+    let retention =
+        Some(parsed(values, "backup-retention", age)?).filter(|it| !it.is_zero()).unwrap_or(Duration::MAX);
+    let options =
+        Options { url: location.to_string(), interval, retention, key: key(values, "backup-key-file")? };
+    Ok(Some(BackupOptions { location, options }))
 }
 
-fn retention(values: &Values) -> Result<Duration, ConfigError> {
-    let period = match values.get("backup-retention").strip_suffix('d').map(str::parse::<u32>) {
-        Some(Ok(days)) => Duration::from_secs(24 * 3600) * days,
-        _ => values.duration("backup-retention")?,
+/// `None` without `--restore-url`, and for a member that has data or joins a cluster.
+pub(super) fn read_restore(values: &Values, data_dir: &Path) -> Result<Option<RestoreOptions>, ConfigError> {
+    // What an interrupted restore has left is no data.
+    if has_member(data_dir) && !is_vacant(data_dir) || values.get("initial-cluster-state") == "existing" {
+        return Ok(None);
+    }
+    let dependents = SELECTORS.into_iter().chain(["restore-key-file"]);
+    let Some(location) = location(values, "restore-url", dependents)? else { return Ok(None) };
+    let [revision, at, cluster, branch, _] = SELECTORS.map(|flag| values.get(flag).trim());
+    let target = match (revision, at) {
+        ("", "") => Target::Newest,
+        (_, "") => Target::Revision(values.integer("restore-revision", 1, i64::MAX)?.unsigned_abs()),
+        ("", _) => Target::Time(parsed(values, "restore-time", time)?),
+        _ => return Err(ConfigError::new("use either --restore-revision or --restore-time".to_owned())),
     };
-    Ok(if period.is_zero() { Duration::MAX } else { period })
+    let key = match values.get("restore-key-file") {
+        "" => key(values, "backup-key-file")?,
+        "none" => None,
+        _ => key(values, "restore-key-file")?,
+    };
+    Ok(Some(RestoreOptions {
+        location,
+        key,
+        target,
+        cluster: cluster.to_owned(),
+        branch: (!branch.is_empty()).then(|| branch.to_owned()),
+        bump: values.integer("restore-bump-revision", 0, i64::MAX)?.unsigned_abs(),
+        digest: 1 + u64::from(crc32c::crc32c(
+            SELECTORS.map(|flag| values.get(flag).trim()).join("\n").as_bytes(),
+        )),
+    }))
+}
+
+fn location(
+    values: &Values,
+    flag: &str,
+    mut dependents: impl Iterator<Item = &'static str>,
+) -> Result<Option<Location>, ConfigError> {
+    if values.get(flag).is_empty() {
+        return match dependents.find(|it| values.is_set(it) && !values.get(it).is_empty()) {
+            Some(dependent) => Err(ConfigError::new(format!("--{dependent} needs --{flag}"))),
+            None => Ok(None),
+        };
+    }
+    // Without the value, which may hold a password.
+    let wrong = |why: String| ConfigError::new(format!("--{flag}: {why}"));
+    let location: Location = values.get(flag).parse().map_err(wrong)?;
+    location.open().map_err(|why| wrong(why.to_string()))?;
+    Ok(Some(location))
+}
+
+fn parsed<T>(
+    values: &Values,
+    flag: &str,
+    parse: impl Fn(&str) -> Result<T, String>,
+) -> Result<T, ConfigError> {
+    parse(values.get(flag)).map_err(|why| ConfigError::new(format!("--{flag}={}: {why}", values.get(flag))))
+}
+
+fn key(values: &Values, flag: &str) -> Result<Option<Key>, ConfigError> {
+    values.path(flag).map(|path| parsed(values, flag, |_| Key::read(&path))).transpose()
+}
+
+/// Parses a duration that may begin with days.
+///
+/// # Errors
+/// What was expected.
+pub fn age(text: &str) -> Result<Duration, String> {
+    let text: String = text.split_whitespace().collect();
+    let parse = |text: &str| values::duration("", text).ok();
+    let duration = match text.split_once('d') {
+        Some((days, rest)) if days.parse::<f64>().is_ok() => {
+            parse(&format!("{days}h")).zip(parse(&format!("0s{rest}"))).map(|(days, rest)| days * 24 + rest)
+        }
+        _ => parse(&text),
+    };
+    duration.ok_or_else(|| "expected a duration such as 90s, 10m, 1h30m or 7d".to_owned())
+}
+
+/// Parses a time, or an age such as `10m ago`.
+///
+/// # Errors
+/// What was expected.
+pub fn time(text: &str) -> Result<Timestamp, String> {
+    let Some(ago) = text.trim().strip_suffix("ago") else { return text.parse() };
+    Ok(System.now().minus(age(ago).map_err(|_| "expected an age such as 90s ago, 1h30m ago or 2d ago")?))
 }
 
 /// Why a protocol has no single, final history to upload.

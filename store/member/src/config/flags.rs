@@ -128,10 +128,26 @@ const HONOURED: &[Flag] = honoured! {
     "auto-scale" = "false",
     /// Synod: back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://, az:// or https://; the same on all members
     "backup-url" = "",
+    /// Synod: the least time between two uploads of changes, 100ms to 1h; a longer one costs less, and can lose more
+    "backup-interval" = "400ms",
     /// Synod: how far back `synod backup restore` can go, such as 36h or 30d (0: delete nothing)
     "backup-retention" = "7d",
     /// Synod: encrypt the backup with the key in this file; create one with `openssl rand -hex 32`
     "backup-key-file" = "",
+    /// Synod: start a new cluster from the continuous backup at this URL; the same on all members; ignored by a member with data
+    "restore-url" = "",
+    /// Synod: restore this revision instead of the newest state
+    "restore-revision" = "",
+    /// Synod: restore the state at this time, such as 2026-03-01T14:30:00Z or '10m ago'
+    "restore-time" = "",
+    /// Synod: which cluster to restore, if `synod backup list` shows several
+    "restore-cluster" = "",
+    /// Synod: which branch to restore, if `synod backup list` shows several
+    "restore-branch" = "",
+    /// Synod: the key of the backup to restore, if it is not that of --backup-key-file; `none` if it has no key
+    "restore-key-file" = "",
+    /// Synod: raise the restored revision by this much and compact there, for clients that have seen later revisions
+    "restore-bump-revision" = "0",
     /// A request that takes longer than this is logged
     "warning-unary-request-duration" = "300ms",
     /// Compare the data with the other members' before clients are served

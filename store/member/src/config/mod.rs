@@ -25,6 +25,7 @@ mod upkeep;
 mod values;
 
 pub use crate::flag::{Flag, Kind, Support};
+pub use backup::{BackupOptions, RestoreOptions, age, time};
 pub use cluster::InitialCluster;
 pub use flags::{all as all_flags, variable};
 pub use founding::{ClusterState, Founding};

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use synod_front::values::ConfigError;
 
+use super::backup;
 use super::founding::Founding;
 use super::logs::Logging;
 use super::ports::Ports;
@@ -35,8 +36,10 @@ pub struct Settings {
     pub auto_promote: bool,
     /// Whether new members are admitted, and `synod scale` is obeyed.
     pub auto_scale: bool,
-    /// The continuous backup, if any.
-    pub backup: Option<synod_backup::Options>,
+    /// The continuous backup, if any; for a member with data, possibly why its flags are invalid.
+    pub backup: Option<Result<backup::BackupOptions, ConfigError>>,
+    /// The backup that a member without data starts from.
+    pub restore: Option<backup::RestoreOptions>,
     /// The replication protocol.
     pub protocol: &'static ServedProtocol,
     /// The values of the protocol's own flags.
@@ -119,7 +122,8 @@ impl Settings {
             auto_replace: values.boolean("auto-replace")?,
             auto_promote: values.boolean("auto-promote")?,
             auto_scale: values.boolean("auto-scale")?,
-            backup: super::backup::read(values, protocol, &protocol_flags)?,
+            backup: backup::read(values, &data_dir, protocol, &protocol_flags)?,
+            restore: backup::read_restore(values, &data_dir)?,
             wal_dir: values.path("wal-dir"),
             #[cfg(feature = "mutants")]
             mutant: values.get("mutant").to_owned(),

@@ -1,31 +1,24 @@
-//! Connects the continuous backup to a member, and gives the cluster its backup ID.
-//!
-//! Clusters with the same flags have the same cluster ID, so the first leader that uploads also draws a random one. It
-//! is replicated as the name of a removed member: every release stores that, none lists it, and a restored cluster drops it.
+//! Connects the continuous backup to a member.
 
-use std::cell::Cell;
 use std::sync::Arc;
 
-use synod_backup::{Backup, Error, JOURNAL_BYTES_MAX, Journal, Position, Source, Uploader};
+use synod_backup::host::Source;
+use synod_backup::{Backup, Error, JOURNAL_BYTES_MAX, Options, System, Uploader};
 use synod_front::backend::Backend;
 use synod_front::metrics::Page;
 use synod_front::outcome::Failure;
 use synod_front::unlabelled;
-use synod_kv::op::{MemberAttributes, Op};
-use synod_kv::snapshot::FrozenStore;
+use synod_kv::Store;
+use synod_kv::op::Op;
 use tokio::sync::oneshot;
 
 use super::Handle;
 use super::machine::SharedMachine;
 use super::shared::Shared;
-use crate::config::Settings;
+use crate::config::{BackupOptions, Settings};
 use crate::error::MemberError;
 use crate::memory;
 
-/// An ID's key in the table of members is this plus the applied index. The highest one counts, so a former leader's
-/// delayed proposal changes nothing.
-const ID_KEYS: u64 = u64::MAX << 48;
-const ID_PREFIX: &str = "backup=";
 /// The journal takes at most this part of a container's memory.
 const MEMORY_SHARE: u64 = 8;
 
@@ -35,66 +28,81 @@ pub(crate) fn start(
     node: &Handle,
     machine: &SharedMachine,
 ) -> Result<Option<Uploader>, MemberError> {
-    let Some(options) = settings.backup.clone() else { return Ok(None) };
-    tracing::info!(url = %options.location, encrypted = options.key.is_some(), "continuous backup is enabled");
-    let bytes_max = (memory::limit().unwrap_or(u64::MAX) / MEMORY_SHARE).min(JOURNAL_BYTES_MAX as u64);
-    let journal = Arc::new(Journal::new(&machine.store.read(), bytes_max as usize));
-    assert!(machine.journal.set(journal.clone()).is_ok(), "a member has one journal");
-    let backup = Arc::new(Backup { options, journal: journal.clone(), health: Default::default() });
-    assert!(node.0.backup.set(backup.clone()).is_ok(), "a member has one backup");
-    let source =
-        MemberSource { node: node.clone(), journal, needs_new_id: Cell::new(settings.force_new_cluster) };
-    Uploader::start(backup, source)
-        .map(Some)
-        .map_err(|why| MemberError::Options(format!("--backup-url: {why}")))
-}
-
-struct MemberSource {
-    node: Handle,
-    journal: Arc<Journal>,
-    /// The cluster that this member was split from may still upload under the stored ID.
-    needs_new_id: Cell<bool>,
-}
-
-impl MemberSource {
-    fn stored_id(&self) -> Option<u64> {
-        let store = self.node.store().read();
-        let mut entries = store.members().range(ID_KEYS..).rev();
-        entries.find_map(|(_, entry)| entry.name.strip_prefix(ID_PREFIX)?.parse().ok())
+    let (options, storage) = match settings.backup.clone() {
+        None => return Ok(None),
+        Some(Ok(BackupOptions { location, options })) => {
+            tracing::info!(url = %location, encrypted = options.key.is_some(), "continuous backup is enabled");
+            (options, location.open())
+        }
+        Some(Err(error)) => {
+            tracing::error!(%error, "this member cannot upload the backup; fix its configuration, and restart it");
+            (
+                Options::default(),
+                Err(Error::Other(format!("member {} cannot upload: {error}", settings.name))),
+            )
+        }
+    };
+    if options.key.as_ref().is_some_and(|key| key.is_text) {
+        tracing::warn!(
+            "--backup-key-file holds a password, which can be guessed; create a key with `openssl rand -hex 32`"
+        );
     }
+    let bytes_max = (memory::limit().unwrap_or(u64::MAX) / MEMORY_SHARE).min(JOURNAL_BYTES_MAX as u64);
+    let backup =
+        Arc::new(Backup::new(options, storage, Arc::new(System), &machine.store.read(), bytes_max as usize));
+    if settings.force_new_cluster {
+        backup.leave_directory();
+    }
+    assert!(machine.journal.set(backup.journal.clone()).is_ok(), "a member has one journal");
+    assert!(node.0.backup.set(backup.clone()).is_ok(), "a member has one backup");
+    let uploader = Uploader::start(backup, MemberSource(node.clone()));
+    uploader.map(Some).map_err(|why| MemberError::Start(std::io::Error::other(why)))
+}
+
+struct MemberSource(Handle);
+
+fn unavailable(failure: Failure) -> Error {
+    Error::Other(format!("the cluster is unavailable: {failure:?}"))
 }
 
 impl Source for MemberSource {
+    fn cluster(&self) -> u64 {
+        self.0.identity().cluster
+    }
+
     async fn elected(&self) {
-        let me = Some(self.node.identity().member);
+        let me = Some(self.0.identity().member);
         // The engine's handle keeps the sender alive.
-        let _ = self.node.coordinator().wait_for(|coordinator| *coordinator == me).await;
+        let _ = self.0.coordinator().wait_for(|coordinator| *coordinator == me).await;
     }
 
     async fn deposed(&self) {
-        let me = Some(self.node.identity().member);
-        let _ = self.node.coordinator().wait_for(|coordinator| *coordinator != me).await;
+        let me = Some(self.0.identity().member);
+        let _ = self.0.coordinator().wait_for(|coordinator| *coordinator != me).await;
     }
 
-    async fn confirm(&self) -> Result<String, Error> {
-        let failed = |failure: Failure| Error::Other(format!("the cluster is unavailable: {failure:?}"));
-        self.node.read_barrier().await.map_err(failed)?;
-        if self.needs_new_id.get() || self.stored_id().is_none() {
-            let name = format!("{ID_PREFIX}{}", synod_backup::random_id());
-            let attributes = MemberAttributes { name, ..MemberAttributes::default() };
-            let node = ID_KEYS | self.node.status().applied;
-            self.node.propose(Op::MemberPublish { node, attributes }).await.map_err(failed)?;
-            self.needs_new_id.set(false);
+    async fn barrier(&self) -> Result<(), Error> {
+        self.0.read_barrier().await.map_err(unavailable)
+    }
+
+    async fn commit(&self, op: Op) -> Result<(), Error> {
+        // The reserve of a full volume is for the writes that free it.
+        if self.0.is_disk_full() {
+            return Err(Error::Other("the leader's disk is full".to_owned()));
         }
-        let id =
-            self.stored_id().ok_or_else(|| Error::Other("the cluster has refused a backup ID".to_owned()))?;
-        Ok(format!("{:016x}-{id:016x}", self.node.identity().cluster))
+        self.0.propose(op).await.map(drop).map_err(unavailable)
     }
 
-    async fn freeze(&self) -> Result<(FrozenStore, Position), Error> {
-        let ((answer, answered), journal, store) =
-            (oneshot::channel(), self.journal.clone(), self.node.store().clone());
-        self.node.engine().between_batches(move || drop(answer.send(journal.freeze(&store.read()))));
+    fn read<T>(&self, work: impl FnOnce(&Store) -> T) -> T {
+        work(&self.0.store().read())
+    }
+
+    async fn between_batches<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let ((answer, answered), store) = (oneshot::channel(), self.0.store().clone());
+        self.0.engine().between_batches(move || drop(answer.send(work(&store.read()))));
         answered.await.map_err(|_| Error::Other("the member has stopped".to_owned()))
     }
 }
@@ -102,7 +110,7 @@ impl Source for MemberSource {
 /// Writes the backup's metrics; all are 0 without a backup.
 pub(super) fn write_metrics(shared: &Shared, page: &mut Page) {
     let backup = shared.backup.get();
-    let health = backup.map(|backup| backup.health.lock().clone()).unwrap_or_default();
+    let health = backup.map(|backup| backup.health()).unwrap_or_default();
     unlabelled! { page;
         /// Whether this member has --backup-url. 1 if so, 0 otherwise.
         gauge "synod_backup_enabled" = u8::from(backup.is_some());
@@ -110,14 +118,20 @@ pub(super) fn write_metrics(shared: &Shared, page: &mut Page) {
         gauge "synod_backup_uploader" = u8::from(health.is_uploader());
         /// On the uploader, the time since the backup last had all changes.
         gauge "synod_backup_lag_seconds" = health.lag().as_secs_f64();
+        /// The value of --backup-interval.
+        gauge "synod_backup_interval_seconds" = health.interval.as_secs_f64();
         /// On the uploader, the newest revision that can be restored.
         gauge "synod_backup_revision" = health.revision;
-        /// Whether the last upload or deletion failed. 1 if so, 0 otherwise.
+        /// Whether the backup is misconfigured, has lost an object, or its last request failed. 1 if so, 0 otherwise.
         gauge "synod_backup_failing" = u8::from(health.error().is_some());
         /// Uploads and deletions that failed.
         counter "synod_backup_failures_total" = health.failures;
         /// How often the backup had to continue with a new base after a gap.
         counter "synod_backup_gaps_total" = health.gaps;
+        /// How often an object that the newest state needs was missing or damaged.
+        counter "synod_backup_losses_total" = health.losses;
+        /// How often the backup moved to a new directory, because a copy of the cluster had written to the old one.
+        counter "synod_backup_conflicts_total" = health.conflicts;
         /// Bytes uploaded, after compression.
         counter "synod_backup_uploaded_bytes_total" = health.uploaded_bytes;
     }

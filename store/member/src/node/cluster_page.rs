@@ -16,6 +16,10 @@ use crate::identity_file::Membership;
 /// How long another member may take to answer a joining one, until the next is asked.
 pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(1);
 
+/// The page, and the file in `member/`, with the state of a backup that the cluster starts from.
+pub(crate) const RESTORE_PAGE: &str = "/synod/restore";
+pub(crate) const RESTORE_FILE: &str = "restored-from";
+
 /// Why [`fetch`] fails for a server that does not have the page.
 const NOT_SYNOD: &str = "it is not a member of a Synod cluster";
 

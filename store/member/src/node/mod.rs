@@ -216,7 +216,7 @@ impl Backend for Handle {
     }
 
     fn backup_status(&self) -> Option<String> {
-        self.0.backup.get().map(|backup| backup.health.lock().to_string())
+        self.0.backup.get().map(|backup| backup.health().to_string())
     }
 
     fn is_disk_full(&self) -> bool {

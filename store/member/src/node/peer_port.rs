@@ -8,7 +8,7 @@ use synod_kv::op::MemberAttributes;
 use synod_net::{MEMBERSHIP_PATH, PageFuture};
 use synod_node::Vacancy;
 
-use super::{Handle, corruption};
+use super::{Handle, cluster_page, corruption};
 use crate::replace::join_handler::JoinHandler;
 
 impl Handle {
@@ -32,6 +32,7 @@ impl Handle {
             "/version" => self.version_json(),
             "/members" => self.members_json(),
             "/synod/cluster" => self.cluster_json(join_handler),
+            cluster_page::RESTORE_PAGE => join_handler.restored_from.clone()?,
             MEMBERSHIP_PATH => {
                 return Some(Box::pin(join_handler.clone().answer(self.clone(), query.to_owned())));
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use synod::engine::{ArrivalPort, Pages};
@@ -18,12 +18,12 @@ use crate::error::MemberError;
 use crate::identity_file::Membership;
 use crate::layout::Paths;
 use crate::listeners::listen_peers;
-use crate::node::cluster_page::{ListedMember, Page};
+use crate::node::cluster_page::{ListedMember, Page, RESTORE_PAGE};
 
 /// Running members dial a lost one at least every second, so after this time they have made themselves known.
-const LISTEN_FIRST: Duration = Duration::from_millis(1500);
+pub(super) const LISTEN_FIRST: Duration = Duration::from_millis(1500);
 /// The interval of the log line while the process waits.
-const REPORT: Duration = Duration::from_secs(5);
+pub(super) const REPORT: Duration = Duration::from_secs(5);
 
 /// The peer URLs of the other members of `--initial-cluster`.
 pub(super) fn others(settings: &Settings) -> Vec<Vec<Address>> {
@@ -69,17 +69,12 @@ pub(super) async fn arrive(
     if let Ok(Some(old)) = Membership::read(&Paths::of(&settings.data_dir)) {
         known.extend(old.addresses().into_values().filter(|urls| *urls != process.urls));
     }
-    let port = open_port(settings, security, id, (past == Past::MayCreate).then_some(cluster))?;
+    let port =
+        open_port(settings, security, id, (past == Past::MayCreate).then_some(cluster), Arc::default())?;
     let mut report_at = since + LISTEN_FIRST + RETRY * 3;
     loop {
-        let urls_of = |caller: &Caller| {
-            caller.greeting.addresses.iter().filter_map(|url| Address::parse("peer", url).ok()).collect()
-        };
-        let asked: Vec<_> = known.union(&port.callers().iter().map(urls_of).collect()).cloned().collect();
         let has_listened = since.elapsed() >= LISTEN_FIRST;
-        let mut survey = Survey::take(&asked, security).await;
-        // A member at this process's own address counts: it may be the leader.
-        survey.0.retain(|(at, answer)| !process.urls.contains(at) || matches!(answer, Answer::Member(_)));
+        let survey = survey(&known, &port, &process.urls, security).await;
         let reports: Vec<_> = survey.0.iter().map(|(_, answer)| process.report(answer)).collect();
         if has_listened || reports.contains(&PeerReport::HasRun) {
             match process.advance(&survey, &reports).await? {
@@ -102,17 +97,40 @@ pub(super) async fn arrive(
     }
 }
 
+/// Asks the known members, and those that have dialled the process at `urls`.
+pub(super) async fn survey(
+    known: &BTreeSet<Vec<Address>>,
+    port: &ArrivalPort,
+    urls: &[Address],
+    security: &PeerSecurity,
+) -> Survey {
+    let urls_of = |caller: &Caller| {
+        caller.greeting.addresses.iter().filter_map(|url| Address::parse("peer", url).ok()).collect()
+    };
+    let asked: Vec<_> = known.union(&port.callers().iter().map(urls_of).collect()).cloned().collect();
+    let mut survey = Survey::take(&asked, security).await;
+    // A member at this process's own address counts: it may be the leader.
+    survey.0.retain(|(at, answer)| !urls.contains(at) || matches!(answer, Answer::Member(_)));
+    survey
+}
+
 /// The peer port tells the others that this process has no data, and the cluster that it would create; and it shows the
 /// leader who holds the address.
-fn open_port(
+pub(super) fn open_port(
     settings: &Settings,
     security: &Arc<PeerSecurity>,
     me: NodeId,
     creates: Option<u64>,
+    restores: Arc<OnceLock<String>>,
 ) -> Result<ArrivalPort, MemberError> {
     let page = serde_json::json!({ "applicant": me.0, "creates": creates }).to_string();
     let pages: Pages = Box::new(move |path, _| {
-        (path == "/synod/cluster").then(|| Box::pin(std::future::ready(page.clone())) as PageFuture)
+        let body = match path {
+            "/synod/cluster" => &page,
+            RESTORE_PAGE => restores.get()?,
+            _ => return None,
+        };
+        Some(Box::pin(std::future::ready(body.clone())) as PageFuture)
     });
     let hosts = settings.founding.cluster.members.values().flatten().map(|url| url.host.clone()).collect();
     let identity = Identity {

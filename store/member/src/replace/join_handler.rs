@@ -15,6 +15,7 @@ use super::remote::{self, Answer, WRONG_TOKEN};
 use crate::config::Settings;
 use crate::identity_file::Membership;
 use crate::node::Handle;
+use crate::node::cluster_page::RESTORE_FILE;
 
 pub(crate) struct JoinHandler {
     /// The identity as of this start.
@@ -22,6 +23,8 @@ pub(crate) struct JoinHandler {
     /// `--initial-cluster-token`, if it is set. A restored cluster may have been created with another.
     token: Option<String>,
     security: Arc<PeerSecurity>,
+    /// What `--restore-url` has restored.
+    pub(crate) restored_from: Option<String>,
 }
 
 impl JoinHandler {
@@ -31,7 +34,8 @@ impl JoinHandler {
         security: &Arc<PeerSecurity>,
     ) -> JoinHandler {
         let token = settings.founding.is_token_given.then(|| settings.founding.cluster.token.clone());
-        JoinHandler { membership: membership.clone(), token, security: security.clone() }
+        let restored_from = std::fs::read_to_string(membership.paths.state.join(RESTORE_FILE)).ok();
+        JoinHandler { membership: membership.clone(), token, security: security.clone(), restored_from }
     }
 
     /// Whether that member has ever talked to this one. It may have voted then, even if it never published its name.

@@ -4,12 +4,13 @@
 //! |---|---|
 //! | this one | whether the data directory can still be used |
 //! | `applicant` | a process without data |
+//! | `from_backup` | such a process with `--restore-url` |
 //! | `join_handler` | a running member's answers to it |
 //! | `remote` | the requests between the two |
 //! | `scale` | the client of `synod scale` |
 
 mod applicant;
-
+pub(crate) mod from_backup;
 pub(crate) mod join_handler;
 mod remote;
 pub(crate) mod scale;

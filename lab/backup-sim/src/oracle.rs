@@ -1,0 +1,240 @@
+//! What must hold. Each check runs the shipped restore, while the simulated world stands still.
+//!
+//! Nobody can know of a lost object at once. So after a loss a restore may fail until the audit has had its time; it must
+//! still not return an older state, unless nothing later is left in the bucket.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use synod_backup::{Catalog, Error, Key, Options, QUIET, Restore, Target, Timestamp};
+use synod_kv::Store;
+
+use crate::bucket::{Bucket, Link, Quality};
+use crate::cluster::Cluster;
+use crate::scheduler::Scheduler;
+
+/// The error of a commit time, and of the lag, that a change of the leader may cause.
+const TOLERANCE: Duration = Duration::from_secs(3);
+
+pub(crate) type Verdict = Result<(), String>;
+
+/// Reads a bucket in a time of its own.
+pub(crate) struct Reader {
+    pub(crate) scheduler: Arc<Scheduler>,
+    pub(crate) link: Arc<Link>,
+    bucket: Result<synod_backup::Bucket, Error>,
+}
+
+impl Reader {
+    pub(crate) fn new(
+        bucket: &Arc<Mutex<Bucket>>,
+        directory: &str,
+        key: Option<&Key>,
+        quality: Quality,
+    ) -> Reader {
+        let scheduler = Scheduler::new(bucket.lock().machine.scheduler.true_time().0);
+        let link = Link::new(&scheduler, bucket, quality);
+        let bucket = scheduler.block_on(synod_backup::Bucket::all(&link.client(), key, directory));
+        Reader { scheduler, link, bucket: bucket.map(|mut all| all.remove(0)) }
+    }
+
+    pub(crate) fn restore(
+        &self,
+        target: Target,
+        branch: Option<&str>,
+        scratch: &Path,
+    ) -> Result<Store, Error> {
+        let restore = Restore { bucket: &self.bucket.clone()?, target, branch, progress: QUIET };
+        Ok(self.scheduler.block_on(restore.run(scratch))?.store)
+    }
+
+    /// Values are short, so no file is created.
+    fn state(&self, target: Target) -> Result<Store, Error> {
+        self.restore(target, None, Path::new(""))
+    }
+
+    fn catalog(&self) -> Result<Catalog, Error> {
+        self.scheduler.block_on(Catalog::read(&self.bucket.clone()?, QUIET))
+    }
+
+    /// The state on each branch.
+    fn states(&self, target: Target) -> Vec<Store> {
+        let branches =
+            self.catalog().and_then(|it| self.scheduler.block_on(it.branches())).unwrap_or_default();
+        branches.iter().filter_map(|it| self.restore(target, Some(&it.id()), Path::new("")).ok()).collect()
+    }
+}
+
+pub(crate) struct Oracle {
+    pub(crate) bucket: Arc<Mutex<Bucket>>,
+    pub(crate) options: Options,
+    /// The highest revision that a member has reported, by directory.
+    pub(crate) reported: BTreeMap<String, u64>,
+    /// Whether an object was ever lost, and whether the audit may not have found that yet.
+    pub(crate) has_losses: bool,
+    pub(crate) has_recent_loss: bool,
+    /// Whether the newest objects were among them.
+    pub(crate) has_lost_tail: bool,
+    pub(crate) has_wrong_clocks: bool,
+    pub(crate) has_copy: bool,
+}
+
+fn require(holds: bool, violation: impl FnOnce() -> String) -> Verdict {
+    if holds { Ok(()) } else { Err(violation()) }
+}
+
+fn revision(store: &Store) -> u64 {
+    store.revision().unsigned_abs()
+}
+
+/// Whether the cluster has been in this state.
+fn is_state_of(cluster: &Cluster, store: &Store) -> bool {
+    let place = (store.applied().0 as usize).checked_sub(1);
+    place.is_none_or(|at| cluster.log.borrow().get(at).is_some_and(|it| it.digest == store.digest()))
+}
+
+/// Whether the store has the cluster's keys and values at this revision.
+fn has_revision(cluster: &Cluster, store: &Store, wanted: u64) -> bool {
+    let hash = |store: &Store| store.view().hash_kv(wanted as i64).ok().map(|it| it.hash);
+    revision(store) >= wanted && hash(store) == hash(&cluster.leader().store.borrow())
+}
+
+impl Oracle {
+    fn reader(&self, directory: &str, quality: Quality) -> Reader {
+        Reader::new(&self.bucket, directory, self.options.key.as_ref(), quality)
+    }
+
+    fn now(&self) -> Timestamp {
+        self.bucket.lock().machine.scheduler.true_time()
+    }
+
+    /// Notes and returns what the members report.
+    pub(crate) fn observe(&mut self, cluster: &Cluster) -> Vec<(String, u64)> {
+        let healths = cluster.members.iter().filter_map(|it| Some(it.process()?.backup.health()));
+        let reports: Vec<_> =
+            healths.filter(|it| it.revision > 0).map(|it| (it.cluster, it.revision)).collect();
+        for (directory, revision) in &reports {
+            self.reported
+                .entry(directory.clone())
+                .and_modify(|it| *it = *revision.max(it))
+                .or_insert(*revision);
+        }
+        reports
+    }
+
+    /// Every reported revision can be restored, and a restore without options gives the newest of them or fails.
+    pub(crate) fn check_reports(&mut self, cluster: &Cluster, quality: Quality) -> Verdict {
+        for (directory, wanted) in self.observe(cluster) {
+            let (reader, highest) = (self.reader(&directory, quality), self.reported[&directory]);
+            if let Ok(newest) = reader.state(Target::Newest) {
+                let is_hidden = self.has_recent_loss && (self.has_lost_tail || self.has_copy);
+                require(is_hidden || has_revision(cluster, &newest, highest), || {
+                    format!(
+                        "revision {highest} was reported, but the newest state lacks it, and has revision {}",
+                        revision(&newest)
+                    )
+                })?;
+                require(self.has_copy || is_state_of(cluster, &newest), || {
+                    "the restored state never existed".to_owned()
+                })?;
+                if revision(&newest) == wanted {
+                    continue;
+                }
+            }
+            let target = Target::Revision(wanted);
+            let is_right = |store: &Store| revision(store) == wanted && has_revision(cluster, store, wanted);
+            match reader.state(target) {
+                _ if self.has_recent_loss => {}
+                Ok(store) => require(is_right(&store), || {
+                    format!("revision {wanted} is restored with other contents")
+                })?,
+                Err(_) if self.has_copy && reader.states(target).iter().any(is_right) => {}
+                Err(error) => return Err(format!("a member reports revision {wanted}, but: {error}")),
+            }
+        }
+        Ok(())
+    }
+
+    /// The leader's lag covers the oldest write that is in no object, once a leader has had the time to notice it.
+    pub(crate) fn check_lag(&self, cluster: &Cluster, missing_since: Timestamp) -> Verdict {
+        let (health, age) = (cluster.leader().backup.health(), self.now().since(missing_since));
+        require(self.has_wrong_clocks || health.lag() + TOLERANCE >= age, || {
+            format!("the backup has lacked a write for {age:?}, but the status is: {health}")
+        })
+    }
+
+    /// A restore by time gives the state at that time, or fails. Returns whether it has succeeded.
+    pub(crate) fn check_time(&self, cluster: &Cluster, at: Timestamp) -> Result<bool, String> {
+        let reader = self.reader(&cluster.leader().backup.health().cluster, Quality::Good);
+        let Ok(store) = reader.state(Target::Time(at)) else { return Ok(false) };
+        let revision_at =
+            |time| cluster.log.borrow().iter().rfind(|it| it.time <= time).map_or(1, |it| it.revision);
+        let (found, expected) = (revision(&store), revision_at(at));
+        let is_right =
+            (revision_at(at.minus(TOLERANCE))..=expected).contains(&found) && is_state_of(cluster, &store);
+        require(is_right || self.has_wrong_clocks || self.has_copy, || {
+            format!("at {at} the revision was {expected}, but {found} is restored")
+        })?;
+        Ok(true)
+    }
+
+    /// The deletions since the last call have cost no revision of the retention period.
+    pub(crate) fn check_retention(&self, cluster: &Cluster) -> Verdict {
+        let deleted = std::mem::take(&mut self.bucket.lock().deleted);
+        let Some((directory, _)) = deleted.keys().next().and_then(|it| it.split_once('/')) else {
+            return Ok(());
+        };
+        let before = Bucket::new(&self.bucket.lock().machine.scheduler);
+        before.lock().objects =
+            deleted.clone().into_iter().chain(self.bucket.lock().objects.clone()).collect();
+        let [before, after] = [&before, &self.bucket].map(|bucket| {
+            Reader::new(bucket, directory, None, Quality::Good)
+                .catalog()
+                .map(|it| it.ranges())
+                .unwrap_or_default()
+        });
+        let start = self.now().minus(self.options.retention.saturating_sub(TOLERANCE));
+        for wanted in cluster.log.borrow().iter().filter(|it| it.time >= start).map(|it| it.revision) {
+            let has = |it: &synod_backup::Range| (it.from.revision..=it.to.revision).contains(&wanted);
+            require(self.has_copy || !before.iter().any(has) || after.iter().any(has), || {
+                format!("the retention has deleted revision {wanted}, which is within its period")
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Nothing can be restored from an encrypted backup without its key.
+    pub(crate) fn check_encryption(&self, cluster: &Cluster) -> Verdict {
+        let directory = cluster.leader().backup.health().cluster;
+        let is_readable =
+            || Reader::new(&self.bucket, &directory, None, Quality::Good).state(Target::Newest).is_ok();
+        require(self.options.key.is_none() || !is_readable(), || "the backup has plain text".to_owned())
+    }
+
+    /// After a time without faults, the backup is complete and says so.
+    pub(crate) fn check_recovery(&self, cluster: &Cluster) -> Verdict {
+        let (health, wanted) = (cluster.leader().backup.health(), cluster.revision());
+        let is_ok = health.revision == wanted && health.error().is_none();
+        require(is_ok, || format!("without faults, at revision {wanted}, the status stays: {health}"))?;
+        let reader = self.reader(&health.cluster, Quality::Flaky);
+        let newest = reader
+            .state(Target::Newest)
+            .map_err(|error| format!("the status is \"{health}\", but: {error}"))?;
+        require(revision(&newest) == wanted && is_state_of(cluster, &newest), || {
+            format!(
+                "the status is \"{health}\", but another state is restored, with revision {}",
+                revision(&newest)
+            )
+        })?;
+        require(self.has_copy || self.reported.len() == 1, || {
+            "the directory has changed without a copy".to_owned()
+        })?;
+        let problems = reader.catalog().map_err(|it| it.to_string())?.problems();
+        require(self.has_losses || problems.is_empty(), || {
+            format!("nothing was lost, but: {}", problems.join("; "))
+        })
+    }
+}

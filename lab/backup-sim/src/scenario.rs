@@ -1,0 +1,344 @@
+//! One seed: random settings, then writes and a random subset of the faults, and at last a quiet time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use synod_backup::{Error, Key, Options};
+use synod_kv::op::{DeleteRange, Op, Put};
+
+use crate::bucket::{Bucket, Quality};
+use crate::cluster::Cluster;
+use crate::oracle::{Oracle, Verdict};
+use crate::scheduler::Scheduler;
+
+const STEPS: usize = 24;
+/// Longer than a request can hang, and than the first audit takes.
+const RECOVERY: Duration = Duration::from_secs(45);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    Handover,
+    /// The leader is cut off from its peers, but not from the bucket.
+    DeposedLeader,
+    /// A restarted member without the recent changes is the leader for a moment.
+    ShortLeadership,
+    Restart,
+    RestartAll,
+    BadLink,
+    /// The bucket is down for all, and the leader changes meanwhile.
+    Outage,
+    LostObject,
+    DamagedObject,
+    ClockJump,
+    Copy,
+    MissingKey,
+}
+
+const FAULTS: [Fault; 12] = [
+    Fault::Handover,
+    Fault::DeposedLeader,
+    Fault::ShortLeadership,
+    Fault::Restart,
+    Fault::RestartAll,
+    Fault::BadLink,
+    Fault::Outage,
+    Fault::LostObject,
+    Fault::DamagedObject,
+    Fault::ClockJump,
+    Fault::Copy,
+    Fault::MissingKey,
+];
+
+/// What a seed has done and found.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Outcome {
+    /// The first violation.
+    pub violation: Option<String>,
+    /// How often each fault and check occurred.
+    pub counts: BTreeMap<String, u64>,
+    /// The settings, the faults with the members' status, and at last the bucket's objects.
+    pub trace: Vec<String>,
+}
+
+struct Run<'a> {
+    scheduler: &'a Arc<Scheduler>,
+    cluster: &'a Cluster,
+    copy: &'a Cluster,
+    oracle: Oracle,
+    /// Whether an object has changed but kept its size, which only reading it shows.
+    has_flipped_bit: bool,
+    outcome: Outcome,
+}
+
+/// Runs one seed.
+#[must_use]
+pub fn run(seed: u64) -> Outcome {
+    let scheduler = &Scheduler::new(seed);
+    let (bucket, is_write_once) = (Bucket::new(scheduler), scheduler.chance(0.2));
+    bucket.lock().is_write_once = is_write_once;
+    let options = Options {
+        url: "s3://simulated".to_owned(),
+        interval: Duration::from_millis(scheduler.pick(&[400, 1000, 3000])),
+        retention: if is_write_once {
+            Duration::MAX
+        } else {
+            Duration::from_secs(scheduler.pick(&[30, 40, 120, 86_400]))
+        },
+        key: Key::parse(&[1; 32]).filter(|_| scheduler.chance(0.3)),
+    };
+    let journal_bytes = scheduler.pick(&[4 << 10, 1 << 20]);
+    let [cluster, copy] = &[3, 1].map(|size| Cluster::new(&bucket, size, &options, journal_bytes));
+    let trace = vec![format!("{options:?}, write-once: {is_write_once}, journal: {journal_bytes} bytes")];
+    let oracle = Oracle {
+        bucket: bucket.clone(),
+        options,
+        reported: BTreeMap::new(),
+        has_losses: false,
+        has_recent_loss: false,
+        has_lost_tail: false,
+        has_wrong_clocks: false,
+        has_copy: false,
+    };
+    let mut run = Run {
+        scheduler,
+        cluster,
+        copy,
+        oracle,
+        has_flipped_bit: false,
+        outcome: Outcome { trace, ..Outcome::default() },
+    };
+    let verdict = scheduler.block_on(async {
+        tokio::select! {
+            biased;
+            _ = async { tokio::join!(cluster.run(), copy.run()) } => unreachable!("members run until they are dropped"),
+            verdict = run.drive() => verdict,
+        }
+    });
+    run.note("end");
+    run.outcome
+        .trace
+        .extend(bucket.lock().objects.iter().map(|(name, it)| format!("{name}: {} bytes", it.0.len())));
+    Outcome { violation: verdict.err(), ..run.outcome }
+}
+
+impl Run<'_> {
+    fn count(&mut self, event: &str) {
+        *self.outcome.counts.entry(event.to_owned()).or_default() += 1;
+    }
+
+    fn note(&mut self, event: &str) {
+        let members = self.cluster.members.iter().chain(&self.copy.members);
+        let status: Vec<_> =
+            members.filter_map(|it| Some(it.process()?.backup.health().to_string())).collect();
+        let (time, index, revision) =
+            (self.scheduler.elapsed(), self.cluster.log.borrow().len(), self.cluster.revision());
+        self.outcome
+            .trace
+            .push(format!("{time:.3?} index {index} revision {revision}: {event} [{}]", status.join(" | ")));
+    }
+
+    async fn drive(&mut self) -> Verdict {
+        let Run { scheduler, cluster, .. } = *self;
+        let mut faults: Vec<_> = FAULTS.into_iter().filter(|_| scheduler.chance(0.35)).collect();
+        faults.push(Fault::BadLink);
+        (0..3).for_each(|number| cluster.start(number, 0));
+        cluster.elect(0);
+        for _ in 0..STEPS {
+            for _ in 0..=scheduler.below(3) {
+                self.write();
+                self.pass(10 + scheduler.below(scheduler.pick(&[100, 1000, 4000]))).await?;
+            }
+            self.count("checks of reported revisions");
+            self.oracle.check_reports(cluster, Quality::Good)?;
+            // An election timeout has passed for a deposed leader, in real clusters much sooner.
+            self.reconnect();
+            if scheduler.chance(0.3) {
+                self.set_links(Quality::Good);
+            }
+            if scheduler.chance(0.6) {
+                let fault = scheduler.pick(&faults);
+                self.note(&format!("{fault:?}"));
+                self.count(&format!("fault {fault:?}"));
+                self.inject(fault).await?;
+            }
+        }
+        let (busy, end) = (scheduler.elapsed(), scheduler.true_time());
+        self.recover().await?;
+        for _ in 0..3 {
+            let at = end.minus(Duration::from_millis(scheduler.below(busy.as_millis() as u64)));
+            let is_restored = self.oracle.check_time(cluster, at)?;
+            self.count(if is_restored { "times restored" } else { "times expired or refused" });
+        }
+        Ok(())
+    }
+
+    /// Ends all faults, and gives the audit the time that the manual promises.
+    async fn recover(&mut self) -> Verdict {
+        self.note("faults end");
+        self.copy.members[0].kill();
+        self.reconnect();
+        self.set_links(Quality::Good);
+        self.write();
+        let rounds = match self.oracle.has_recent_loss || self.oracle.has_copy {
+            true if self.has_flipped_bit => 4 + self.oracle.bucket.lock().objects.len() as u32 / 6,
+            true => 2,
+            false => 0,
+        };
+        let period = Duration::from_secs(60).min(self.oracle.options.retention / 4);
+        for _ in 0..(RECOVERY + period * rounds).as_secs().div_ceil(3) {
+            self.pass(3000).await?;
+        }
+        self.oracle.check_recovery(self.cluster)
+    }
+
+    async fn pass(&mut self, milliseconds: u64) -> Verdict {
+        self.scheduler.sleep_ms(milliseconds).await;
+        self.oracle.observe(self.cluster);
+        if self.cluster.leader().backup.health().error() == Some(&Error::Panicked) {
+            return Err("an assertion of the uploader has failed".to_owned());
+        }
+        self.oracle.check_retention(self.cluster)
+    }
+
+    fn write(&self) {
+        let scheduler = self.scheduler;
+        let key = || format!("k{}", scheduler.below(8)).into();
+        let put = || {
+            Op::Put(Put { key: key(), value: scheduler.below(u64::MAX).to_string().into(), ..Put::default() })
+        };
+        let any = |_| match scheduler.below(6) {
+            0 => Op::DeleteRange(DeleteRange { key: key(), ..DeleteRange::default() }),
+            1 => Op::LeaseGrant { id: 1 + scheduler.below(3) as i64, ttl: 60 },
+            2 => Op::LeaseRevoke { id: 1 + scheduler.below(3) as i64 },
+            _ => put(),
+        };
+        let batch = || (0..scheduler.below(3)).map(any).chain([put()]).map(|op| op.payload());
+        self.cluster.commit(batch());
+        if self.copy.members[0].process().is_some() {
+            (0..scheduler.below(4)).for_each(|_| self.copy.commit(batch()));
+        }
+    }
+
+    fn reconnect(&self) {
+        self.cluster.members.iter().for_each(|it| it.is_connected.set(true));
+        self.cluster.replicate();
+    }
+
+    fn set_links(&self, quality: Quality) {
+        self.cluster.members.iter().for_each(|it| *it.link.quality.lock() = quality);
+    }
+
+    /// The start of the log, its end, or any index.
+    fn some_index(&self) -> usize {
+        let last = self.cluster.log.borrow().len();
+        self.scheduler.pick(&[0, last, self.scheduler.below(last as u64) as usize])
+    }
+
+    async fn inject(&mut self, fault: Fault) -> Verdict {
+        let Run { scheduler, cluster, copy, .. } = *self;
+        let (leader, any) = (cluster.leader.get(), scheduler.below(3) as usize);
+        let follower = (leader + 1 + scheduler.below(2) as usize) % 3;
+        match fault {
+            Fault::Handover => cluster.elect(follower),
+            Fault::DeposedLeader => {
+                cluster.members[leader].is_connected.set(false);
+                cluster.elect(follower);
+            }
+            Fault::ShortLeadership => {
+                self.write();
+                cluster.start(follower, cluster.log.borrow().len());
+                cluster.elect(follower);
+                self.pass(scheduler.below(300)).await?;
+                cluster.members[follower].is_connected.set(scheduler.chance(0.5));
+                cluster.elect(3 - leader - follower);
+            }
+            Fault::Restart => {
+                cluster.start(any, self.some_index());
+                cluster.elect(scheduler.pick(&[any, leader]));
+            }
+            Fault::RestartAll => {
+                cluster.members.iter().for_each(|it| it.kill());
+                scheduler.sleep_ms(scheduler.below(20_000)).await;
+                (0..3).for_each(|number| cluster.start(number, self.some_index()));
+                cluster.elect(any);
+            }
+            Fault::BadLink => {
+                let quality =
+                    scheduler.pick(&[Quality::Slow, Quality::Flaky, Quality::Down, Quality::RefusesParts]);
+                *cluster.members[scheduler.pick(&[leader, any])].link.quality.lock() = quality;
+            }
+            Fault::Outage => self.outage(follower).await?,
+            Fault::LostObject | Fault::DamagedObject => self.spoil_object(fault),
+            Fault::ClockJump => {
+                self.oracle.has_wrong_clocks = true;
+                let error =
+                    scheduler.pick(&[0, 20_000, 3_600_000, 40_000_000_000]) * scheduler.pick(&[1, -1]);
+                cluster.members[leader].machine.clock_error_ms.store(error, Relaxed);
+                // A directory on the member's own machine has the same clock.
+                self.oracle.bucket.lock().machine.clock_error_ms.store(scheduler.pick(&[0, error]), Relaxed);
+            }
+            Fault::Copy if copy.members[0].process().is_some() => copy.members[0].kill(),
+            Fault::Copy => {
+                self.oracle.has_copy = true;
+                let length = self.some_index();
+                copy.log.replace(cluster.log.borrow()[..length].to_vec());
+                copy.start(0, scheduler.pick(&[0, length]));
+                copy.elect(0);
+            }
+            Fault::MissingKey => {
+                let key = cluster.members[follower].options.borrow_mut().key.take();
+                cluster.start(follower, self.some_index());
+                cluster.elect(follower);
+                self.pass(2000).await?;
+                self.oracle.check_encryption(cluster)?;
+                cluster.members[follower].options.borrow_mut().key = key;
+                cluster.start(follower, self.some_index());
+                cluster.elect(leader);
+            }
+        }
+        Ok(())
+    }
+
+    async fn outage(&mut self, successor: usize) -> Verdict {
+        self.set_links(Quality::Down);
+        let since = self.scheduler.true_time();
+        for _ in 0..3 {
+            self.write();
+            self.pass(3000).await?;
+        }
+        self.cluster.start(successor, self.some_index());
+        self.cluster.elect(successor);
+        self.pass(500).await?;
+        self.set_links(Quality::Good);
+        self.oracle.check_lag(self.cluster, since)
+    }
+
+    fn spoil_object(&mut self, fault: Fault) {
+        let mut bucket = self.oracle.bucket.lock();
+        let kind = self.scheduler.pick(&["/changes/", "/changes/", "/parts/", "/bases/"]);
+        let names: Vec<_> = bucket.objects.keys().rev().filter(|it| it.contains(kind)).cloned().collect();
+        let place = self.scheduler.below(names.len().clamp(1, 10) as u64) as usize;
+        let Some((name, (bytes, time))) = names.get(place).and_then(|it| bucket.objects.remove_entry(it))
+        else {
+            return;
+        };
+        (self.oracle.has_losses, self.oracle.has_recent_loss) = (true, true);
+        self.outcome.trace.push(format!("  {name}"));
+        if fault == Fault::LostObject {
+            self.oracle.has_lost_tail |= place == 0 && kind == "/changes/";
+            return;
+        }
+        let mut bytes = bytes.to_vec();
+        let middle = bytes.len() / 2;
+        match self.scheduler.below(3) {
+            0 => bytes.clear(),
+            1 => bytes.truncate(middle),
+            _ => bytes.iter_mut().skip(middle).take(1).for_each(|byte| *byte = byte.wrapping_add(1)),
+        }
+        // A later leader does not know the size of changes either.
+        self.has_flipped_bit |= !bytes.is_empty();
+        bucket.objects.insert(name, (bytes.into(), time));
+    }
+}

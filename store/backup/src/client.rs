@@ -1,0 +1,180 @@
+//! Requests over a bad link: retries, hedging, and downloads that resume.
+//!
+//! An upload shows no progress, so a lost reply looks like a slow link. A late request is therefore not cancelled: a
+//! second one starts beside it, and the first reply counts. Every request is idempotent.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
+
+use crate::Error;
+use crate::envelope::OBJECT_BYTES_MAX;
+use crate::host::{Entry, Host, Response, Storage, timeout};
+
+/// How long a restore, or the upload of a base, retries one request to the backup's bucket.
+pub(crate) const RETRY_MAX: Duration = Duration::from_secs(900);
+/// How long a backup's bucket that has never answered is retried: its address is probably wrong.
+const FIRST_CONTACT_MAX: Duration = Duration::from_secs(10);
+/// The longest pause between two attempts of a request to the backup's bucket.
+const BACKOFF_MAX: Duration = Duration::from_secs(4);
+/// How long a request to the backup's bucket may take, in addition to its bytes at 64 kbit/s.
+const REPLY_MAX: Duration = Duration::from_secs(20);
+const SLOWEST_BYTES_PER_SECOND: u64 = 8_000;
+/// How long a download from the backup's bucket may stall before it is resumed on another connection.
+const STALL_MAX: Duration = Duration::from_secs(8);
+/// A request is hedged after this time, in addition to the time for its bytes.
+const HEDGE_AFTER: Duration = Duration::from_secs(2);
+/// One request's share of 1 Mbit/s, which is assumed until an upload was timed.
+const SLOW_BYTES_PER_SECOND: u64 = 24_000;
+/// From this size on, bandwidth matters more than latency.
+const LARGE_BYTES: u64 = 256 << 10;
+/// The weight of a listing or a bulk deletion.
+const BULK_BYTES: u64 = 128 << 10;
+
+/// An object store with a policy for errors.
+#[derive(Clone)]
+pub struct Client {
+    storage: Arc<dyn Storage>,
+    pub(crate) host: Arc<dyn Host>,
+    link: Arc<Mutex<Link>>,
+    retry_for: Duration,
+    on_retry: Arc<dyn Fn(&Error) + Send + Sync>,
+}
+
+/// What earlier requests have shown.
+#[derive(Default)]
+struct Link {
+    has_answered: bool,
+    /// The size and duration of the last small upload, and of the last large one.
+    uploads: [Option<(u64, Duration)>; 2],
+}
+
+impl Link {
+    fn hedge_after(&self, bytes: u64) -> Duration {
+        let slow = Duration::from_secs(bytes / SLOW_BYTES_PER_SECOND);
+        let similar = self.uploads[usize::from(bytes >= LARGE_BYTES)].or(self.uploads[0]);
+        let expected = similar.map(|(size, took)| took.mul_f64((bytes as f64 / size as f64).max(1.0)));
+        HEDGE_AFTER + expected.map_or(slow, |it| slow.min(it * 4))
+    }
+}
+
+impl Client {
+    /// A client that retries for minutes.
+    #[must_use]
+    pub fn new(storage: Arc<dyn Storage>, host: Arc<dyn Host>) -> Client {
+        Client { storage, host, link: Arc::default(), retry_for: RETRY_MAX, on_retry: Arc::new(|_| {}) }
+    }
+
+    /// Reports errors that are retried, one in a few seconds.
+    #[must_use]
+    pub fn on_retry(self, report: impl Fn(&Error) + Send + Sync + 'static) -> Client {
+        let (host, next) = (self.host.clone(), Mutex::new(Duration::ZERO));
+        let limited = move |error: &Error| {
+            let mut next = next.lock();
+            if host.uptime() >= *next {
+                *next = host.uptime() + BACKOFF_MAX;
+                report(error);
+            }
+        };
+        Client { on_retry: Arc::new(limited), ..self }
+    }
+
+    pub(crate) fn retry_for(self, retry_for: Duration) -> Client {
+        Client { retry_for, ..self }
+    }
+
+    async fn hedged<'a, T>(&self, bytes: u64, send: impl Fn() -> Response<'a, T>) -> Result<T, Error> {
+        let limit = REPLY_MAX + Duration::from_secs(bytes / SLOWEST_BYTES_PER_SECOND);
+        let (started, mut attempts) = (self.host.uptime(), FuturesUnordered::from_iter([send()]));
+        let attempts_max = if bytes < LARGE_BYTES { 4 } else { 2 };
+        loop {
+            if let Some(outcome) = timeout(&*self.host, HEDGE_AFTER / 2, attempts.next()).await.flatten() {
+                return outcome;
+            }
+            let waited = self.host.uptime() - started;
+            if waited >= limit {
+                self.link.lock().uploads = [None; 2];
+                return Err(Error::Unavailable(format!("the bucket did not reply within {limit:?}")));
+            }
+            let due = self.link.lock().hedge_after(bytes) * (1 << (attempts.len() - 1));
+            if attempts.len() < attempts_max && waited >= due {
+                attempts.push(send());
+            }
+        }
+    }
+
+    async fn retried<T>(&self, mut attempt: impl AsyncFnMut() -> Result<T, Error>) -> Result<T, Error> {
+        let (started, mut pause) = (self.host.uptime(), Duration::from_millis(100));
+        loop {
+            let outcome = attempt().await;
+            self.link.lock().has_answered |= !matches!(outcome, Err(Error::Unreachable(_)));
+            let limit = if self.link.lock().has_answered { RETRY_MAX } else { FIRST_CONTACT_MAX };
+            let has_time = self.host.uptime() - started < limit.min(self.retry_for);
+            match outcome {
+                Err(error) if error.is_transient() && has_time => (self.on_retry)(&error),
+                outcome => return outcome,
+            }
+            // The jitter spreads parallel requests.
+            self.host.sleep(pause * (50 + (self.host.random() % 50) as u32) / 100).await;
+            pause = BACKOFF_MAX.min(pause * 2);
+        }
+    }
+
+    pub(crate) async fn put(&self, name: &str, sealed: &Bytes) -> Result<(), Error> {
+        let bytes = sealed.len() as u64;
+        let attempt = async || {
+            let started = self.host.uptime();
+            self.hedged(bytes, || self.storage.put(name, sealed.clone())).await?;
+            let took = self.host.uptime() - started;
+            self.link.lock().uploads[usize::from(bytes >= LARGE_BYTES)] = Some((bytes, took));
+            Ok(())
+        };
+        match self.retried(attempt).await {
+            // A write-once bucket refuses the repetition of an upload whose reply was lost.
+            Err(Error::Bucket(_)) if self.size(name).await == Ok(bytes) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    pub(crate) async fn get(&self, name: &str) -> Result<Bytes, Error> {
+        let mut received = Vec::new();
+        let attempt = async || {
+            // A range must not be empty, so the last byte is read again.
+            received.pop();
+            let offset = received.len() as u64;
+            let mut download = self.hedged(0, || self.storage.get(name, offset)).await?;
+            let stalled = || Error::Unavailable(format!("the download of {name} has stalled"));
+            while let Some(chunk) =
+                timeout(&*self.host, STALL_MAX, download.next()).await.ok_or_else(stalled)?
+            {
+                received.extend_from_slice(&chunk?);
+                if received.len() as u64 > OBJECT_BYTES_MAX {
+                    return Err(Error::damaged(name, format!("it has more than {OBJECT_BYTES_MAX} bytes")));
+                }
+            }
+            Ok(())
+        };
+        self.retried(attempt).await?;
+        Ok(received.into())
+    }
+
+    pub(crate) async fn size(&self, name: &str) -> Result<u64, Error> {
+        self.retried(async || self.hedged(0, || self.storage.size(name)).await).await
+    }
+
+    pub(crate) async fn list(&self, directory: &str, after: &str) -> Result<Vec<Entry>, Error> {
+        self.retried(async || self.hedged(BULK_BYTES, || self.storage.list(directory, after)).await).await
+    }
+
+    pub(crate) async fn directories(&self) -> Result<Vec<String>, Error> {
+        self.retried(async || self.hedged(0, || self.storage.directories()).await).await
+    }
+
+    pub(crate) async fn delete(&self, names: &[String]) -> Result<(), Error> {
+        self.retried(async || self.hedged(BULK_BYTES, || self.storage.delete(names)).await).await
+    }
+}

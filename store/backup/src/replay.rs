@@ -1,0 +1,58 @@
+//! Applies recorded commands to a store. After every batch its digest is compared with the one that the cluster had.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use synod_core::wire::Reader;
+use synod_core::{Audience, Index, Machine};
+use synod_kv::Store;
+
+use crate::journal::Batch;
+use crate::{Error, Position, Timestamp};
+
+/// A store on its way to the target.
+pub(crate) struct Replay {
+    pub(crate) store: Store,
+    pub(crate) time: Timestamp,
+    /// It stops after this batch, or before the write that would pass this revision.
+    pub(crate) index: Index,
+    pub(crate) revision: u64,
+}
+
+impl Replay {
+    /// Applies the body of the object `name`, which ends at `to`; breaks at the target.
+    pub(crate) fn apply(&mut self, name: &str, body: Bytes, to: Position) -> Result<ControlFlow<()>, Error> {
+        let (store, mut reader) = (&mut self.store, Reader::new(body));
+        while store.applied() < to.index.min(self.index) {
+            let Batch { commands, end, .. } =
+                Batch::read(&mut reader).map_err(|why| Error::damaged(name, why))?;
+            if end.index <= store.applied() {
+                return Err(Error::damaged(name, "its batches are out of order"));
+            }
+            for (command, is_write) in &commands {
+                if *is_write && store.revision().unsigned_abs() == self.revision {
+                    return Ok(ControlFlow::Break(()));
+                }
+                let reply = store.apply(end.index, command, Audience::None);
+                if Store::is_unknown(&reply) {
+                    return Err(Error::Other(format!("{name} needs a newer release of Synod")));
+                }
+                if Store::is_unreadable(&reply) {
+                    return Err(Error::Other("a temporary file cannot be read; check the disk".to_owned()));
+                }
+                self.time = end.time;
+            }
+            // Compactions free memory and disk space, as they did in the cluster.
+            while store.scrub(1 << 16) {}
+            if let Some(reclaim) = store.take_reclaim() {
+                store.reclaimed(&reclaim.run());
+                // Space that is not freed now is freed at the end.
+                let _ = store.files().map(|files| files.sweep());
+            }
+            if !Position::of(store, end.time).matches(&end) {
+                return Err(Error::damaged(name, "its commands lead to another state than the cluster had"));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+}

@@ -1,0 +1,64 @@
+//! The errors of `object_store`: which are worth a retry, and their text without secrets.
+
+use object_store::client::{HttpError, HttpErrorKind};
+
+use crate::Error;
+
+/// Characters of an object store's error that are shown.
+const MESSAGE_CHARS_MAX: usize = 600;
+
+impl From<object_store::Error> for Error {
+    fn from(error: object_store::Error) -> Error {
+        let mut text = error.to_string();
+        let causes = || std::iter::successors(std::error::Error::source(&error), |cause| cause.source());
+        if let Some(cause) = causes().last().map(ToString::to_string).filter(|cause| !text.contains(cause)) {
+            text = format!("{text}: {cause}");
+        }
+        let text = redact(&text);
+        // The crate does not export the type that has the status.
+        let status =
+            text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
+        let transport = causes().find_map(|cause| cause.downcast_ref::<HttpError>()).map(HttpError::kind);
+        match (status, transport) {
+            (Some(408 | 429 | 500 | 502..), _) => Error::Unavailable(text),
+            (Some(400), _) if text.ends_with("RequestTimeout") => Error::Unavailable(text),
+            (Some(_), _) | (_, Some(HttpErrorKind::InvalidRequest)) => Error::Bucket(text),
+            _ if text.contains("invalid peer certificate") => Error::Bucket(format!(
+                "{text}; name the server's CA in SSL_CERT_FILE. The server's own certificate must not be a CA"
+            )),
+            (_, Some(HttpErrorKind::Connect)) => Error::Unreachable(text),
+            (_, Some(_)) => Error::Unavailable(text),
+            // A response that was cut short, or an error in the body of one with status 200.
+            _ if text.contains(" response") => Error::Unavailable(text),
+            _ => Error::Bucket(text),
+        }
+    }
+}
+
+/// One line without queries, which may be signed, and with only the code of a response, which may repeat the request.
+fn redact(text: &str) -> String {
+    let (request, response) = text.split_once('<').unwrap_or((text, ""));
+    let code = response.split_once("<Code>").and_then(|(_, rest)| rest.split('<').next());
+    let words: Vec<_> =
+        request.split_whitespace().filter_map(|word| word.split('?').next()).chain(code).collect();
+    words.join(" ").chars().take(MESSAGE_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Location;
+
+    /// Neither a refused URL nor a server's response brings a secret into a message.
+    #[test]
+    fn messages_have_no_secrets() {
+        for url in
+            ["s3://id:hush@bucket/x", "az://c/x?sig=hush", "ftp://a:hush@b", "file://hush/x", "memory:///"]
+        {
+            assert!(!url.parse::<Location>().unwrap_err().contains("hush"), "{url}");
+        }
+        let error =
+            "PUT https://b/x?sig=hush 403:\n<Error><Code>ExpiredToken</Code><Token-0>hush</Token-0></Error>";
+        assert_eq!(redact(error), "PUT https://b/x 403: ExpiredToken");
+    }
+}

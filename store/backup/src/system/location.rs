@@ -1,0 +1,62 @@
+//! Backup URLs.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use object_store::ObjectStoreScheme as Scheme;
+use object_store::path::Path;
+use url::Url;
+
+const EXPECTED: &str = "expected file:///DIRECTORY, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or https:// for WebDAV";
+
+/// A checked backup URL. It holds no credentials, so it may be shown.
+#[derive(Clone, Debug)]
+pub struct Location {
+    pub(super) url: Url,
+    pub(super) scheme: Scheme,
+    pub(super) prefix: Path,
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.url.fmt(f)
+    }
+}
+
+impl FromStr for Location {
+    /// It does not repeat the text, which may hold a password.
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Location, String> {
+        let text = text.trim();
+        let url = match text.starts_with('/') {
+            true => Url::from_file_path(text).map_err(|()| EXPECTED.to_owned())?,
+            false => Url::parse(text).map_err(|why| format!("{why}; {EXPECTED}"))?,
+        };
+        if url.scheme() == "file" && (url.host().is_some() || url.path() == "/") {
+            return Err(
+                "a file URL has three slashes and an absolute path: file:///var/backups/synod".to_owned()
+            );
+        }
+        let parsed = Scheme::parse(&url).ok().filter(|(scheme, _)| *scheme != Scheme::Memory);
+        let (scheme, prefix) = parsed.ok_or_else(|| format!("unsupported scheme or path; {EXPECTED}"))?;
+        // Azure has the container in the place of the user.
+        let has_user = !url.username().is_empty() && scheme != Scheme::MicrosoftAzure;
+        if has_user || url.password().or(url.query()).or(url.fragment()).is_some() {
+            return Err(
+                "the URL cannot hold credentials or options; set variables such as AWS_ACCESS_KEY_ID, \
+                AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT"
+                    .to_owned(),
+            );
+        }
+        Ok(Location { url, scheme, prefix })
+    }
+}
+
+impl Location {
+    /// The directory of a file URL.
+    pub(super) fn directory(&self) -> Option<PathBuf> {
+        self.url.to_file_path().ok().filter(|_| self.scheme == Scheme::Local)
+    }
+}
