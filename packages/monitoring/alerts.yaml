@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. `job` is the name under which the members are scraped.
+# Clusters that share a job must differ in `namespace` or `app_kubernetes_io_instance`.
 # The annotation `runbook` is a section of Synod's manual.
 groups:
   - name: synod
@@ -21,8 +22,9 @@ groups:
           runbook: docs/runbooks.md#synodmemberisolated
       - alert: SynodMajorityAtRisk
         expr: |
-          sum by (job) (up{job=~".*(synod|etcd).*"}) <= floor(count by (job) (up{job=~".*(synod|etcd).*"}) / 2) + 1
-            and count by (job) (up{job=~".*(synod|etcd).*"}) > 2
+          sum by (job, namespace, app_kubernetes_io_instance) (up{job=~".*(synod|etcd).*"})
+            <= floor(count by (job, namespace, app_kubernetes_io_instance) (up{job=~".*(synod|etcd).*"}) / 2) + 1
+            and count by (job, namespace, app_kubernetes_io_instance) (up{job=~".*(synod|etcd).*"}) > 2
         for: 3m
         labels: {severity: critical}
         annotations:
@@ -98,21 +100,34 @@ groups:
           runbook: docs/runbooks.md#synodfilesnearlyused
       - alert: SynodBackupBehind
         expr: |
-          max by (job) (synod_backup_lag_seconds{job=~".*(synod|etcd).*"}) > 30
-            or max by (job) (synod_backup_enabled{job=~".*(synod|etcd).*"})
-              > max by (job) (synod_backup_uploader{job=~".*(synod|etcd).*"})
+          max by (job, namespace, app_kubernetes_io_instance) (
+            synod_backup_lag_seconds{job=~".*(synod|etcd).*"} - synod_backup_interval_seconds or synod_backup_lag_seconds{job=~".*(synod|etcd).*"}) > 30
+            or max by (job, namespace, app_kubernetes_io_instance) (synod_backup_enabled{job=~".*(synod|etcd).*"})
+              > max by (job, namespace, app_kubernetes_io_instance) (synod_backup_uploader{job=~".*(synod|etcd).*"})
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: the continuous backup lacks recent writes"
           runbook: docs/runbooks.md#synodbackupbehind
       - alert: SynodBackupFailing
-        expr: max by (job) (synod_backup_failing{job=~".*(synod|etcd).*"}) > 0
+        expr: max by (job, namespace, app_kubernetes_io_instance) (synod_backup_failing{job=~".*(synod|etcd).*"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: requests to the backup's bucket fail; `synod status` prints the error"
+          summary: "{{ $labels.job }}: the backup is misconfigured, or requests to its bucket fail; `synod status` prints the error"
           runbook: docs/runbooks.md#synodbackupfailing
+      - alert: SynodBackupDamaged
+        expr: increase(synod_backup_losses_total{job=~".*(synod|etcd).*"}[1h]) > 0 or (synod_backup_losses_total{job=~".*(synod|etcd).*"} > 0 and time() - process_start_time_seconds < 3600)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found a missing or damaged object in the backup; its log names it"
+          runbook: docs/runbooks.md#synodbackupdamaged
+      - alert: SynodBackupShared
+        expr: increase(synod_backup_conflicts_total{job=~".*(synod|etcd).*"}[1h]) > 0 or (synod_backup_conflicts_total{job=~".*(synod|etcd).*"} > 0 and time() - process_start_time_seconds < 3600)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found a copy of the cluster in its backup, and continues in a new directory"
+          runbook: docs/runbooks.md#synodbackupshared
       - alert: SynodHistoryConflict
         expr: increase(synod_history_conflicts_total{job=~".*(synod|etcd).*"}[1h]) > 0 or (synod_history_conflicts_total{job=~".*(synod|etcd).*"} > 0 and time() - process_start_time_seconds < 3600)
         labels: {severity: critical}

@@ -32,11 +32,31 @@ tls:
 # Continuous backup.
 backup:
   url: ""  # Such as s3://bucket/prod. Empty: no backup.
-  retention: 168h
+  interval: ""  # 400ms. With 1s, S3 charges less than half.
+  retention: 168h  # 0 deletes nothing.
   # A secret with variables such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
   credentialsSecret: ""
   # A secret whose entry `key` encrypts the backup.
   keySecret: ""
+
+# Start a new cluster from a continuous backup, with backup.credentialsSecret. Pods with data ignore it.
+restore:
+  url: ""
+  # The newest state, unless one of these two is set.
+  revision: ""
+  time: ""  # Such as 2026-03-01T14:30:00Z.
+  # If `synod backup list` shows several.
+  cluster: ""
+  branch: ""
+  # For clients that have seen later revisions, such as Kubernetes: 1000000000.
+  bumpRevision: ""
+  keySecret: ""  # If it differs from backup.keySecret.
+
+# For the members' pods: a file with credentials, a private CA, a shared directory, or a label for workload identity.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+podLabels: {}
 
 # An existing service account for the members, for example one with a workload identity for the bucket.
 serviceAccountName: ""

@@ -1,6 +1,23 @@
+{{- /* Helm allows names that Kubernetes refuses for a Service, or for the revision label of a StatefulSet. */ -}}
+{{- define "synod.name" -}}
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" .Release.Name) }}
+{{- fail "the release name must begin with a letter, and have at most 52 lower-case letters, digits and hyphens" }}
+{{- end }}
+{{- .Release.Name | quote }}
+{{- end }}
+
+{{- /* Arguments for the flags that have a value. 0 is a value, and Helm reads the numbers of a file as floats. */ -}}
+{{- define "synod.flags" -}}
+{{- range $flag, $value := . }}
+{{- if not (or (kindIs "invalid" $value) (eq (toString $value) "")) }}
+- {{ printf "--%s=%s" $flag (ternary (toJson $value) (toString $value) (kindIs "float64" $value)) | quote }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- define "synod.labels" -}}
 app.kubernetes.io/name: synod
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ include "synod.name" . }}
 {{- end }}
 
 {{- /* The address of a member, by the name of its pod. */ -}}

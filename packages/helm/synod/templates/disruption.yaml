@@ -2,7 +2,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "synod.name" . }}
   labels: {{- include "synod.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1

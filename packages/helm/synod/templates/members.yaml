@@ -1,9 +1,15 @@
 {{- $backup := .Values.backup | default dict -}}
-{{- $backupKey := and $backup.url $backup.keySecret -}}
+{{- $restore := .Values.restore | default dict -}}
+{{- $hasBucket := or $backup.url $restore.url -}}
+{{- $backupKey := and $hasBucket $backup.keySecret -}}
+{{- $restoreKey := and $restore.url $restore.keySecret -}}
+{{- if and $restore.url (ne .Values.protocol "raft") }}{{ fail "restore.url needs protocol=raft" }}{{ end -}}
+{{- if and $restore.url .Release.IsInstall (ne .Values.clusterState "new") }}{{ fail "restore.url needs clusterState=new" }}{{ end -}}
+{{- if and $restore.revision $restore.time }}{{ fail "set either restore.revision or restore.time" }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "synod.name" . }}
   labels: {{- include "synod.labels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
@@ -15,6 +21,9 @@ spec:
   template:
     metadata:
       labels: {{- include "synod.labels" . | nindent 8 }}
+        {{- range $name, $value := .Values.podLabels }}
+        {{ $name | quote }}: {{ $value | quote }}
+        {{- end }}
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "2381"
@@ -51,7 +60,10 @@ spec:
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-          {{- with and $backup.url $backup.credentialsSecret }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with and $hasBucket $backup.credentialsSecret }}
           envFrom:
             - secretRef: {name: {{ . | quote }}}
           {{- end }}
@@ -91,10 +103,18 @@ spec:
             {{- end }}
             {{- end }}
             {{- if $backup.url }}
-            - {{ printf "--backup-url=%s" $backup.url | quote }}
-            {{- with $backup.retention }}
-            - --backup-retention={{ . }}
+            {{- $flags := dict "backup-url" $backup.url "backup-interval" $backup.interval "backup-retention" $backup.retention }}
+            {{- include "synod.flags" $flags | trim | nindent 12 }}
             {{- end }}
+            {{- if $restore.url }}
+            {{- $flags := dict "restore-bump-revision" $restore.bumpRevision }}
+            {{- range list "url" "revision" "time" "cluster" "branch" }}
+            {{- $_ := set $flags (print "restore-" .) (get $restore .) }}
+            {{- end }}
+            {{- include "synod.flags" $flags | trim | nindent 12 }}
+            {{- end }}
+            {{- if $restoreKey }}
+            - --restore-key-file=/restore/key
             {{- end }}
             {{- if $backupKey }}
             - --backup-key-file=/backup/key
@@ -111,7 +131,8 @@ spec:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
-            failureThreshold: 120
+            # Ten minutes, or a day for a download.
+            failureThreshold: {{ if $restore.url }}17280{{ else }}120{{ end }}
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 10
@@ -136,8 +157,20 @@ spec:
             {{- if $backupKey }}
             - {name: backup-key, mountPath: /backup, readOnly: true}
             {{- end }}
-      {{- if or .Values.tls.clientSecret .Values.tls.peerSecret $backupKey }}
+            {{- if $restoreKey }}
+            - {name: restore-key, mountPath: /restore, readOnly: true}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      {{- if or .Values.tls.clientSecret .Values.tls.peerSecret $backupKey $restoreKey .Values.extraVolumes }}
       volumes:
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- with $restoreKey }}
+        - {name: restore-key, secret: {secretName: {{ . | quote }}}}
+        {{- end }}
         {{- with $backupKey }}
         - {name: backup-key, secret: {secretName: {{ . | quote }}}}
         {{- end }}

@@ -15,7 +15,7 @@ spec:
       # Not the members' labels, which the services select.
       labels:
         app.kubernetes.io/name: synod-scale
-        app.kubernetes.io/instance: {{ .Release.Name }}
+        app.kubernetes.io/instance: {{ include "synod.name" . }}
     spec:
       restartPolicy: Never
       enableServiceLinks: false

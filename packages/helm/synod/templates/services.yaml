@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "synod.name" . }}
   labels: {{- include "synod.labels" . | nindent 4 }}
 spec:
   selector: {{- include "synod.labels" . | nindent 4 }}
