@@ -245,6 +245,21 @@ backup-s3:
     cargo build --package synod-cli --package synod-rig
     bench/backup-s3 target/debug/synod
 
+# Members under faults against `s3` (needs `weed`), `azure` (`azurite-blob`) or `webdav` (`rclone`), with a restore after each.
+backup-faults server="s3" *flags:
+    cargo build --package synod-cli --package synod-rig
+    bench/backup-faults target/debug/synod --server {{server}} {{flags}}
+
+# The continuous backup in the simulator: seeds, and then its mutants.
+backup-sim seeds="10000":
+    cargo run --features mutants -- simulate backup --seeds {{seeds}}
+    cargo run --features mutants -- simulate backup mutants
+
+# The backup's requests at several rates, and a restore from a week's backup; needs 3 GB in TMPDIR.
+backup-cost:
+    cargo build --package synod-cli
+    bench/backup-cost target/debug/synod
+
 # What each protocol gives and costs, and how that grows with the members; with `cargo xtask figures` into docs/figures/.
 family:
     cargo run --release -- bench family --markdown target/family.md

@@ -79,6 +79,7 @@ const TABLES: &[(&str, &[&str])] = &[
     ),
     ("Replication protocols", &["protocols/", "src/protocol/"]),
     ("The PBFT proxy", &["proxy", "witness", "testify", "once.rs"]),
+    ("Continuous backup", &["store/backup/", "config/backup"]),
     ("Files of etcd", &["etcd-files/"]),
     ("The library", &["synod/src/sessions", "synod/src/start", "synod/src/sim/"]),
     ("Checker", &["check/"]),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use synod_backup::{Catalog, Error, Key, Options, QUIET, Restore, Target, Timestamp};
+use synod_backup::{Catalog, Error, Key, Options, QUIET, Range, Restore, Target, Timestamp};
 use synod_kv::Store;
 
 use crate::bucket::{Bucket, Link, Quality};
@@ -18,6 +18,9 @@ use crate::scheduler::Scheduler;
 
 /// The error of a commit time, and of the lag, that a change of the leader may cause.
 const TOLERANCE: Duration = Duration::from_secs(3);
+
+/// A time so shortly before a jump may be taken for one within it.
+const CLOCK_MARGIN: Duration = Duration::from_secs(25);
 
 pub(crate) type Verdict = Result<(), String>;
 
@@ -78,7 +81,8 @@ pub(crate) struct Oracle {
     pub(crate) has_recent_loss: bool,
     /// Whether the newest objects were among them.
     pub(crate) has_lost_tail: bool,
-    pub(crate) has_wrong_clocks: bool,
+    /// When the first clock jumped.
+    pub(crate) first_jump: Option<Timestamp>,
     pub(crate) has_copy: bool,
 }
 
@@ -88,6 +92,10 @@ fn require(holds: bool, violation: impl FnOnce() -> String) -> Verdict {
 
 fn revision(store: &Store) -> u64 {
     store.revision().unsigned_abs()
+}
+
+fn covers(ranges: &[Range], revision: u64) -> bool {
+    ranges.iter().any(|it| (it.from.revision..=it.to.revision).contains(&revision))
 }
 
 /// Whether the cluster has been in this state.
@@ -126,9 +134,9 @@ impl Oracle {
     }
 
     /// Every reported revision can be restored, and a restore without options gives the newest of them or fails.
-    pub(crate) fn check_reports(&mut self, cluster: &Cluster, quality: Quality) -> Verdict {
+    pub(crate) fn check_reports(&mut self, cluster: &Cluster) -> Verdict {
         for (directory, wanted) in self.observe(cluster) {
-            let (reader, highest) = (self.reader(&directory, quality), self.reported[&directory]);
+            let (reader, highest) = (self.reader(&directory, Quality::Good), self.reported[&directory]);
             if let Ok(newest) = reader.state(Target::Newest) {
                 let is_hidden = self.has_recent_loss && (self.has_lost_tail || self.has_copy);
                 require(is_hidden || has_revision(cluster, &newest, highest), || {
@@ -144,10 +152,12 @@ impl Oracle {
                     continue;
                 }
             }
+            if self.has_recent_loss {
+                continue;
+            }
             let target = Target::Revision(wanted);
             let is_right = |store: &Store| revision(store) == wanted && has_revision(cluster, store, wanted);
             match reader.state(target) {
-                _ if self.has_recent_loss => {}
                 Ok(store) => require(is_right(&store), || {
                     format!("revision {wanted} is restored with other contents")
                 })?,
@@ -161,7 +171,7 @@ impl Oracle {
     /// The leader's lag covers the oldest write that is in no object, once a leader has had the time to notice it.
     pub(crate) fn check_lag(&self, cluster: &Cluster, missing_since: Timestamp) -> Verdict {
         let (health, age) = (cluster.leader().backup.health(), self.now().since(missing_since));
-        require(self.has_wrong_clocks || health.lag() + TOLERANCE >= age, || {
+        require(self.first_jump.is_some() || health.lag() + TOLERANCE >= age, || {
             format!("the backup has lacked a write for {age:?}, but the status is: {health}")
         })
     }
@@ -175,10 +185,28 @@ impl Oracle {
         let (found, expected) = (revision(&store), revision_at(at));
         let is_right =
             (revision_at(at.minus(TOLERANCE))..=expected).contains(&found) && is_state_of(cluster, &store);
-        require(is_right || self.has_wrong_clocks || self.has_copy, || {
-            format!("at {at} the revision was {expected}, but {found} is restored")
-        })?;
+        require(
+            is_right || self.first_jump.is_some_and(|it| it.minus(CLOCK_MARGIN) < at) || self.has_copy,
+            || format!("at {at} the revision was {expected}, but {found} is restored"),
+        )?;
         Ok(true)
+    }
+
+    /// A revision that a listing shows is restored exactly, also from the middle of a batch.
+    pub(crate) fn check_revision(&self, cluster: &Cluster, wanted: u64) -> Verdict {
+        let reader = self.reader(&cluster.leader().backup.health().cluster, Quality::Good);
+        match reader.state(Target::Revision(wanted)) {
+            Ok(store) => require(
+                self.has_copy || revision(&store) == wanted && has_revision(cluster, &store, wanted),
+                || format!("revision {wanted} is restored with other contents"),
+            ),
+            Err(error) => {
+                let is_listed = reader.catalog().is_ok_and(|it| covers(&it.ranges(), wanted));
+                require(!is_listed || self.has_losses || self.has_copy, || {
+                    format!("it is listed, but {error}")
+                })
+            }
+        }
     }
 
     /// The deletions since the last call have cost no revision of the retention period.
@@ -198,8 +226,7 @@ impl Oracle {
         });
         let start = self.now().minus(self.options.retention.saturating_sub(TOLERANCE));
         for wanted in cluster.log.borrow().iter().filter(|it| it.time >= start).map(|it| it.revision) {
-            let has = |it: &synod_backup::Range| (it.from.revision..=it.to.revision).contains(&wanted);
-            require(self.has_copy || !before.iter().any(has) || after.iter().any(has), || {
+            require(self.has_copy || !covers(&before, wanted) || covers(&after, wanted), || {
                 format!("the retention has deleted revision {wanted}, which is within its period")
             })?;
         }

@@ -98,7 +98,7 @@ pub fn run(seed: u64) -> Outcome {
         has_losses: false,
         has_recent_loss: false,
         has_lost_tail: false,
-        has_wrong_clocks: false,
+        first_jump: None,
         has_copy: false,
     };
     let mut run = Run {
@@ -145,14 +145,16 @@ impl Run<'_> {
         faults.push(Fault::BadLink);
         (0..3).for_each(|number| cluster.start(number, 0));
         cluster.elect(0);
-        for _ in 0..STEPS {
+        for step in 0..STEPS {
+            if step == STEPS / 2 && self.oracle.has_recent_loss {
+                self.recover().await?;
+            }
             for _ in 0..=scheduler.below(3) {
                 self.write();
                 self.pass(10 + scheduler.below(scheduler.pick(&[100, 1000, 4000]))).await?;
             }
             self.count("checks of reported revisions");
-            self.oracle.check_reports(cluster, Quality::Good)?;
-            // An election timeout has passed for a deposed leader, in real clusters much sooner.
+            self.oracle.check_reports(cluster)?;
             self.reconnect();
             if scheduler.chance(0.3) {
                 self.set_links(Quality::Good);
@@ -171,7 +173,7 @@ impl Run<'_> {
             let is_restored = self.oracle.check_time(cluster, at)?;
             self.count(if is_restored { "times restored" } else { "times expired or refused" });
         }
-        Ok(())
+        self.oracle.check_revision(cluster, 1 + scheduler.below(cluster.revision()))
     }
 
     /// Ends all faults, and gives the audit the time that the manual promises.
@@ -190,6 +192,7 @@ impl Run<'_> {
         for _ in 0..(RECOVERY + period * rounds).as_secs().div_ceil(3) {
             self.pass(3000).await?;
         }
+        (self.oracle.has_recent_loss, self.oracle.has_lost_tail) = (false, false);
         self.oracle.check_recovery(self.cluster)
     }
 
@@ -272,7 +275,7 @@ impl Run<'_> {
             Fault::Outage => self.outage(follower).await?,
             Fault::LostObject | Fault::DamagedObject => self.spoil_object(fault),
             Fault::ClockJump => {
-                self.oracle.has_wrong_clocks = true;
+                self.oracle.first_jump.get_or_insert(scheduler.true_time());
                 let error =
                     scheduler.pick(&[0, 20_000, 3_600_000, 40_000_000_000]) * scheduler.pick(&[1, -1]);
                 cluster.members[leader].machine.clock_error_ms.store(error, Relaxed);

@@ -27,13 +27,14 @@ pub(crate) fn floor(base: &Object) -> Index {
 /// How much of a backup is listed: from the last base that is early enough, or `spare` such bases before it.
 #[derive(Clone, Copy)]
 pub(crate) struct Scope<'a> {
-    pub(crate) is_early: &'a dyn Fn(&Position) -> bool,
+    /// Takes a base, and the one before it.
+    pub(crate) is_early: &'a dyn Fn(&Position, &Position) -> bool,
     pub(crate) spare: usize,
 }
 
 impl Scope<'_> {
     pub(crate) fn newest(spare: usize) -> Scope<'static> {
-        Scope { is_early: &|_| true, spare }
+        Scope { is_early: &|_, _| true, spare }
     }
 }
 
@@ -86,7 +87,8 @@ impl Catalog {
         // The head comes first, and bases before their parts: what they refer to is then in the later listing.
         let (head, bases) = tokio::join!(bucket.head(), bucket.bases());
         let mut objects = bases?.0;
-        let first = objects.iter().rev().filter(|it| (scope.is_early)(&it.to)).nth(scope.spare).copied();
+        let early = objects.windows(2).take_while(|it| (scope.is_early)(&it[1].to, &it[0].to)).count();
+        let first = early.checked_sub(scope.spare).and_then(|place| objects.get(place)).copied();
         let (floor, since) = first.map(|it| (floor(&it), it.to.time)).unwrap_or_default();
         let (grouped, changes) =
             tokio::join!(bucket.grouped_changes(since, progress), bucket.changes(floor, progress));

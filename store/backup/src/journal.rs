@@ -115,11 +115,6 @@ impl Journal {
         recent.trusted = now..Timestamp(now.0 + duration.as_millis() as u64);
     }
 
-    pub(crate) fn trusts_clock(&self) -> bool {
-        let recent = self.0.lock();
-        recent.trusted.contains(&recent.host.now())
-    }
-
     /// Whether so much waits for its upload that followers will soon drop it.
     pub(crate) fn is_filling(&self) -> bool {
         let recent = self.0.lock();

@@ -42,11 +42,12 @@ impl fmt::Display for Target {
 }
 
 impl Target {
-    fn is_at_or_after(self, base: &Position) -> bool {
+    fn is_at_or_after(self, base: &Position, previous: &Position) -> bool {
         match self {
             Target::Newest => true,
             Target::Revision(revision) => base.revision <= revision,
-            Target::Time(time) => base.time <= time,
+            // A clock that was set back must not hide the earlier bases.
+            Target::Time(time) => (previous.time..=time).contains(&base.time),
             Target::Point(point) => base.index <= point.last.start().index,
         }
     }
@@ -123,7 +124,8 @@ impl Restore<'_> {
 
     /// Lists from the nearest base on; if that is not enough, from the one before it, and then everything.
     async fn widening<T>(self, attempt: impl AsyncFn(&mut Catalog) -> Result<T, Error>) -> Result<T, Error> {
-        let mut scope = Scope { is_early: &|base| self.target.is_at_or_after(base), spare: 0 };
+        let mut scope =
+            Scope { is_early: &|base, previous| self.target.is_at_or_after(base, previous), spare: 0 };
         // A base with a wrong time shows only beside its neighbours.
         scope.spare = usize::from(matches!(self.target, Target::Time(_)));
         loop {

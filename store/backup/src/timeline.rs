@@ -60,13 +60,12 @@ impl Catalog {
         let spanning: Vec<usize> = (0..line.len()).filter(spans).collect();
         let plausible: Vec<usize> =
             spanning.iter().copied().filter(|place| !is_jump(&line, *place)).collect();
-        let newest = line.last().filter(|it| it.to.time <= at && self.stranded().is_none());
-        let first = match (&plausible[..], newest) {
-            ([], Some(newest)) => return Ok(Some((*newest, newest.to))),
-            ([], None) if spanning.is_empty() => {
-                return Ok(line.iter().rfind(|it| it.to.time == at).map(|it| (*it, it.to)));
+        let is_past_end = line.iter().all(|it| it.to.time <= at) && self.stranded().is_none();
+        let first = match plausible[..] {
+            [] if spanning.is_empty() => {
+                return Ok(line.iter().rfind(|it| is_past_end || it.to.time == at).map(|it| (*it, it.to)));
             }
-            ([first, ..], _) if is_one_moment(&line[*first..=plausible[plausible.len() - 1]], at) => *first,
+            [first, ..] if is_one_moment(&line[first..=plausible[plausible.len() - 1]], at) => first,
             _ => {
                 return Err(unknown(
                     "a leader's clock was wrong around that time; choose a revision".to_owned(),

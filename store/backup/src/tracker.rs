@@ -18,7 +18,7 @@ use crate::{Backup, Error};
 /// The longest time between two uploads of an idle cluster's backup.
 const CHECKPOINT_INTERVAL_MAX: Duration = Duration::from_secs(300);
 const TICK: Duration = Duration::from_secs(1);
-/// A process that misses its tick by more was paused, and may apply commands that were committed long ago.
+/// A leader without a read barrier for so long was paused or cut off, and may apply commands that were committed long ago.
 const LEASE: Duration = Duration::from_millis(1500);
 
 /// One period of leadership.
@@ -65,9 +65,7 @@ impl<'a, S: Source> Tracker<'a, S> {
 
     async fn tick(&self) -> Result<(), Error> {
         let Backup { journal, host, options, .. } = self.backup;
-        if !journal.trusts_clock() {
-            self.source.barrier().await?;
-        }
+        self.source.barrier().await?;
         journal.trust_clock(LEASE);
         let (health, age, hole) = (self.backup.health(), self.age(), self.hole.get());
         let observe =

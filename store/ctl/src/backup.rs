@@ -208,7 +208,6 @@ impl Report {
             "problems": self.catalog.problems(),
             "unconnected": self.catalog.stranded().is_some(),
             "branches": self.branches.iter().map(branch).collect::<Value>(),
-            "ageSeconds": self.age.map(|it| it.as_secs()),
             "hash": self.hash,
             "objectsWithOtherKey": self.other_key,
         })

@@ -10,32 +10,32 @@ use super::{snapshot, text};
 use crate::common::{Cluster, base64, eventually, number, synod, until};
 
 #[track_caller]
-fn succeeds(words: &[&str]) -> String {
+pub(super) fn succeeds(words: &[&str]) -> String {
     let (is_success, said) = synod(words);
     assert!(is_success, "{said}");
     said
 }
 
 #[track_caller]
-fn fails(words: &[&str], expected: &str) {
+pub(super) fn fails(words: &[&str], expected: &str) {
     let (is_success, said) = synod(words);
     assert!(!is_success && said.contains(expected), "{said}");
 }
 
 /// A directory, and a URL and a snapshot's path in it.
-fn places() -> (tempfile::TempDir, String, String) {
+pub(super) fn places() -> (tempfile::TempDir, String, String) {
     let directory = tempfile::tempdir().expect("a directory");
     let path = text(directory.path()).to_owned();
     (directory, format!("file://{path}/my bucket"), format!("{path}/restored.db"))
 }
 
-fn list(url: &str) -> Value {
+pub(super) fn list(url: &str) -> Value {
     let (_, said) = synod(&["backup", "list", url, "-w", "json"]);
     serde_json::from_str(said.lines().next().unwrap_or_default()).unwrap_or_default()
 }
 
 /// Puts a key, and waits until `status` says that the backup has it.
-fn put_and_await(cluster: &Cluster, member: usize) -> i64 {
+pub(super) fn put_and_await(cluster: &Cluster, member: usize) -> i64 {
     let member = &cluster.members[member];
     let revision = eventually("a put", || member.client().put("key", "a secret value").ok());
     let line = format!("backup: ok, at revision {revision},");

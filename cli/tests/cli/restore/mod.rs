@@ -1,7 +1,9 @@
 //! `synod snapshot`: creates a new cluster from the snapshot of another.
 
+mod backup_faults;
 mod continuous;
 mod directories;
+mod from_backup;
 
 use std::fs;
 use std::path::Path;

@@ -3,6 +3,7 @@
 mod accidents;
 mod backup;
 mod causal;
+mod continuous_backup;
 mod partitions;
 mod pbft;
 mod raft;
