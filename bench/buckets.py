@@ -132,9 +132,9 @@ def seaweedfs(directory: Path) -> Iterator[subprocess.Popen[bytes]]:
             raise
 
 
-def filer(method: str, path: str) -> None:
+def filer(method: str, path: str, body: str = "") -> None:
     """Changes the bucket behind the S3 interface."""
-    request(PORTS["filer.port"], method, f"/buckets/backups/{path}", "x" if method == "PUT" else "")
+    request(PORTS["filer.port"], method, f"/buckets/backups/{path}", body)
 
 
 @contextmanager

@@ -183,6 +183,10 @@ impl Oracle {
         let revision_at =
             |time| cluster.log.borrow().iter().rfind(|it| it.time <= time).map_or(1, |it| it.revision);
         let (found, expected) = (revision(&store), revision_at(at));
+        // If only the objects of a slow clock are left, the time seems to be after their end; the restore warns of that.
+        if self.first_jump.is_some() && found == cluster.revision() {
+            return Ok(false);
+        }
         let is_right =
             (revision_at(at.minus(TOLERANCE))..=expected).contains(&found) && is_state_of(cluster, &store);
         require(

@@ -93,7 +93,7 @@ impl<'a, S: Source> Audit<'a, S> {
         let of_changes = |&(owner, bytes): &(Object, u64)| File { owner, name: owner.name(), bytes };
         let files: Vec<_> = of_base.chain(self.chain.borrow().changes.iter().map(of_changes)).collect();
 
-        let mut entries = self.paid(self.bucket.changes(catalog::floor(&base.object), QUIET).await?);
+        let mut entries = self.paid(self.bucket.changes(catalog::floor(&base.object), None, QUIET).await?);
         if files.iter().any(|it| matches!(it.owner.kind, Kind::GroupedChanges { .. })) {
             entries.extend(self.paid(self.bucket.grouped_changes(base.object.to.time, QUIET).await?));
         }

@@ -142,9 +142,15 @@ impl Bucket {
         self.between(directory, "", None, QUIET).await
     }
 
-    /// The changes that end at or after an index.
-    pub(crate) async fn changes(&self, from: Index, progress: Progress<'_>) -> Result<Vec<Entry>, Error> {
-        self.between(CHANGES, &names::by_index(from), None, progress).await
+    /// The changes that end from one index up to another, or up to the newest.
+    pub(crate) async fn changes(
+        &self,
+        from: Index,
+        to: Option<Index>,
+        progress: Progress<'_>,
+    ) -> Result<Vec<Entry>, Error> {
+        let before = to.map(|it| names::by_index(Index(it.0.saturating_add(1))));
+        self.between(CHANGES, &names::by_index(from), before.as_deref(), progress).await
     }
 
     /// The changes of format 1 that end at or after a time.
@@ -153,7 +159,7 @@ impl Bucket {
         from: Timestamp,
         progress: Progress<'_>,
     ) -> Result<Vec<Entry>, Error> {
-        self.between(CHANGES, &names::group(from), Some(&names::by_index(Index::ZERO)), progress).await
+        self.between(CHANGES, &names::before_group(from), Some(&names::by_index(Index::ZERO)), progress).await
     }
 
     /// The bases and the retention's horizons, both oldest first.

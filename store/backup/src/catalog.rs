@@ -24,7 +24,8 @@ pub(crate) fn floor(base: &Object) -> Index {
     Index(base.to.index.0.saturating_sub(MARGIN))
 }
 
-/// How much of a backup is listed: from the last base that is early enough, or `spare` such bases before it.
+/// How much of a backup is listed: from the last base that is early enough, or `spare` such bases before it, to the second
+/// base after it.
 #[derive(Clone, Copy)]
 pub(crate) struct Scope<'a> {
     /// Takes a base, and the one before it.
@@ -89,9 +90,13 @@ impl Catalog {
         let mut objects = bases?.0;
         let early = objects.windows(2).take_while(|it| (scope.is_early)(&it[1].to, &it[0].to)).count();
         let first = early.checked_sub(scope.spare).and_then(|place| objects.get(place)).copied();
+        // After a jump of a clock, a time may be anywhere.
+        let is_bounded = scope.spare != usize::MAX && objects.is_sorted_by_key(|it| it.to.time);
+        let end = objects.get(early + 2).filter(|_| is_bounded).map(|it| it.to.index);
+        objects.retain(|it| end.is_none_or(|end| it.to.index <= end));
         let (floor, since) = first.map(|it| (floor(&it), it.to.time)).unwrap_or_default();
         let (grouped, changes) =
-            tokio::join!(bucket.grouped_changes(since, progress), bucket.changes(floor, progress));
+            tokio::join!(bucket.grouped_changes(since, progress), bucket.changes(floor, end, progress));
         let (mut entries, changes) = (grouped?, changes?);
         let is_format_1 = changes.is_empty() && !entries.is_empty();
         // Those changes are listed from the base on, without the margin.
@@ -99,6 +104,7 @@ impl Catalog {
         entries.extend(changes);
         let sizes: BTreeMap<_, _> =
             entries.iter().filter_map(|it| Some((Object::parse(&it.name)?, it.bytes))).collect();
+        // A later run at a lower index may be that of an older copy of the cluster.
         objects
             .retain(|it| first.is_none_or(|first| *it >= first || it.run > first.run && it.to.time > since));
         objects.extend(sizes.keys());

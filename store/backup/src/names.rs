@@ -174,8 +174,13 @@ pub(crate) fn parse_part(name: &str) -> Option<(&str, Position)> {
 }
 
 /// In format 1, the directory of the changes that end at this time. These names sort by time.
-pub(crate) fn group(time: Timestamp) -> String {
+fn group(time: Timestamp) -> String {
     format!("{CHANGES}/{:013}", time.0 - time.0 % GROUP_MS)
+}
+
+/// A name just before that directory. SeaweedFS would skip the directory if a listing started after its own name.
+pub(crate) fn before_group(time: Timestamp) -> String {
+    format!("{CHANGES}/{:013}", (time.0 - time.0 % GROUP_MS).saturating_sub(1))
 }
 
 /// The body of format 1's `head`, which is never encrypted. It may lag behind the changes in its tip's group.

@@ -1,6 +1,6 @@
 //! Rebuilds the store at a revision or a time: the nearest base, then the commands after it.
 //!
-//! Only the end of the backup is listed at first. A lost object is bypassed where an older base or another leader's copy
+//! Only that part of the backup is listed at first. A lost object is bypassed where an older base or another leader's copy
 //! allows it; the result is never older than what was asked for.
 
 use std::fmt;

@@ -73,7 +73,7 @@ async fn can_cut_at(bucket: &Bucket, base: Object) -> Result<bool, Error> {
     };
     let mut later = bucket.page(CHANGES, &names::by_index(base.to.index.next())).await?;
     if found.metadata.age().is_none() {
-        later.extend(bucket.page(CHANGES, &names::group(base.to.time)).await?);
+        later.extend(bucket.page(CHANGES, &names::before_group(base.to.time)).await?);
     }
     let spans = |it: &&Object| (it.start().index..it.to.index).contains(&base.to.index);
     Ok(objects(&later).iter().filter(spans).all(|it| (it.run, it.start()) == (base.run, base.to)))

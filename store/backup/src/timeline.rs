@@ -60,7 +60,7 @@ impl Catalog {
         let spanning: Vec<usize> = (0..line.len()).filter(spans).collect();
         let plausible: Vec<usize> =
             spanning.iter().copied().filter(|place| !is_jump(&line, *place)).collect();
-        let is_past_end = line.iter().all(|it| it.to.time <= at) && self.stranded().is_none();
+        let is_past_end = self.objects.iter().all(|it| it.to.time <= at) && self.stranded().is_none();
         let first = match plausible[..] {
             [] if spanning.is_empty() => {
                 return Ok(line.iter().rfind(|it| is_past_end || it.to.time == at).map(|it| (*it, it.to)));

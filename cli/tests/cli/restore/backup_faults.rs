@@ -16,6 +16,10 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     paths.into_iter().flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
+fn copy_into(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").arg(from.join(".")).arg(to).status().expect("cp").success());
+}
+
 fn await_status(cluster: &Cluster, part: &str) {
     until(part, || synod(&["status", "--endpoints", &cluster.endpoints()]).1.contains(part));
 }
@@ -135,7 +139,7 @@ fn an_older_copy_gets_its_own_directory() {
     let (member, copy) = (&cluster.members[0], directory.path().join("copy"));
     put_and_await(&cluster, 0);
     assert!(member.terminate().success());
-    assert!(Command::new("cp").arg("-a").args([&member.data, &copy]).status().expect("cp").success());
+    copy_into(&member.data, &copy);
     cluster.revive(0);
     let revision = put_and_await(&cluster, 0);
     member.kill();
@@ -147,4 +151,33 @@ fn an_older_copy_gets_its_own_directory() {
     let other = put_and_await(&cluster, 0);
     assert_eq!([&list(&url)[0]["newestRevision"], &list(&url)[1]["newestRevision"]], [revision, other]);
     assert_eq!(member.metric("synod_backup_conflicts_total"), Some(1));
+}
+
+/// Of two copies that have written to one directory unaware of each other, a restore chooses neither, but can give both.
+#[test]
+fn branches_are_told_apart() {
+    let (directory, url, output) = places();
+    let [bucket, other, disk] = ["my bucket", "other", "disk"].map(|name| directory.path().join(name));
+    let cluster = Cluster::start(1, &["--backup-url", &url]);
+    let member = &cluster.members[0];
+    put_and_await(&cluster, 0);
+    assert!(member.terminate().success());
+    copy_into(&member.data, &disk);
+    copy_into(&bucket, &other);
+    cluster.revive(0);
+    let shorter = cluster.hash(put_and_await(&cluster, 0));
+    member.add_flags([format!("--data-dir={}", disk.display())]);
+    restart(&cluster, &format!("--backup-url={}", other.display()));
+    (0..10).for_each(|_| _ = member.client().put("other", "history").expect("put"));
+    let longer = cluster.hash(put_and_await(&cluster, 0));
+    member.kill();
+    copy_into(&other, &bucket);
+
+    fails(&["backup", "restore", &url, "-o", &output], "--branch");
+    fails(&["backup", "verify", &url], "copies of a cluster");
+    for (number, hash) in [longer, shorter].iter().enumerate() {
+        let id = list(&url)[0]["branches"][number]["id"].as_str().expect("a branch").to_owned();
+        let said = succeeds(&["backup", "restore", &url, "-o", &output, "--branch", &id]);
+        assert!(said.contains(&format!("HashKV {hash}")), "{said}");
+    }
 }

@@ -160,10 +160,12 @@ fn every_protocol_works_or_refuses() {
     }
 }
 
-/// A backup in the first format stays readable: this pins names, encryption, commands and the store's digest.
+/// Backups in each format stay readable: this pins names, encryption, commands and the store's digest.
 #[test]
-fn the_first_format_is_read() {
-    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/backup-1");
-    let said = succeeds(&["backup", "verify", text(&fixture), "--key-file", text(&fixture.join("key"))]);
-    assert!(said.contains("the newest restorable revision is 5: verified"), "{said}");
+fn every_format_is_read() {
+    for name in ["backup-1", "backup-2"] {
+        let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
+        let said = succeeds(&["backup", "verify", text(&fixture), "--key-file", text(&fixture.join("key"))]);
+        assert!(said.contains("the newest restorable revision is 5: verified"), "{said}");
+    }
 }

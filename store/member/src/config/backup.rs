@@ -78,9 +78,16 @@ fn read_backup(
 }
 
 /// `None` without `--restore-url`, and for a member that has data or joins a cluster.
-pub(super) fn read_restore(values: &Values, data_dir: &Path) -> Result<Option<RestoreOptions>, ConfigError> {
+pub(super) fn read_restore(
+    values: &Values,
+    data_dir: &Path,
+    remarks: &mut Vec<String>,
+) -> Result<Option<RestoreOptions>, ConfigError> {
     // What an interrupted restore has left is no data.
     if has_member(data_dir) && !is_vacant(data_dir) || values.get("initial-cluster-state") == "existing" {
+        let remark =
+            "ignoring --restore-url: it needs an empty data directory and --initial-cluster-state=new";
+        remarks.extend((!values.get("restore-url").is_empty()).then(|| remark.to_owned()));
         return Ok(None);
     }
     let dependents = SELECTORS.into_iter().chain(["restore-key-file"]);

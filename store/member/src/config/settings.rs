@@ -103,12 +103,13 @@ impl Settings {
             )));
         }
         let ports = Ports::read(values)?;
-        let remarks = tls::remarks(values, &ports.clients, &ports.peers);
+        let mut remarks = tls::remarks(values, &ports.clients, &ports.peers);
         let data_dir = values.path("data-dir").unwrap_or_else(|| format!("{name}.{suffix}").into());
         let founding = match has_member(&data_dir) {
             true => Founding::read_beside_data(values, &name),
             false => Founding::read(values, &name)?,
         };
+        let restore = backup::read_restore(values, &data_dir, &mut remarks)?;
         let tls = Tls::read(values, &data_dir, &ports)?;
         let timing = Timing::read(values)?;
         let (protocol, protocol_flags) = protocol(values)?;
@@ -123,7 +124,7 @@ impl Settings {
             auto_promote: values.boolean("auto-promote")?,
             auto_scale: values.boolean("auto-scale")?,
             backup: backup::read(values, &data_dir, protocol, &protocol_flags)?,
-            restore: backup::read_restore(values, &data_dir)?,
+            restore,
             wal_dir: values.path("wal-dir"),
             #[cfg(feature = "mutants")]
             mutant: values.get("mutant").to_owned(),
