@@ -70,6 +70,15 @@ impl Catalog {
     /// If the bucket fails.
     pub async fn branches(&self) -> Result<Vec<Branch>, Error> {
         let Some(newest) = self.reachable().pop() else { return Ok(Vec::new()) };
+        let branches = self.branches_beside(newest).await?;
+        // The longest history may have its base outside of what was listed.
+        match self.objects.last().filter(|last| branches.is_empty() && last.to.index > newest.to.index) {
+            Some(last) => self.branches_beside(*last).await,
+            None => Ok(branches),
+        }
+    }
+
+    async fn branches_beside(&self, newest: Object) -> Result<Vec<Branch>, Error> {
         let (main, mut branches) = (self.ancestors(newest), Vec::new());
         for tip in tips(&self.objects).into_iter().filter(|it| it.to.index <= newest.to.index) {
             if self.is_foreign(tip, newest, &main).await? {

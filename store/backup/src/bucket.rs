@@ -35,7 +35,7 @@ impl Bucket {
         if names.is_empty() {
             return Err(Error::Other(match found.is_empty() {
                 true => {
-                    "no backup at this URL: expected the same URL as the members' --backup-url".to_owned()
+                    "no backup at this URL: expected the same URL as the members' --backup-url, without a cluster's directory".to_owned()
                 }
                 false => format!("no cluster {wanted}: the URL has only {found}"),
             }));

@@ -224,7 +224,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// What the retention has deleted, even while it was being read, is no loss.
+    /// What the retention has deleted, even while it was being read, is no loss. Nor are changes that were uploaded again.
     async fn forget_expired(&mut self) -> Result<(), Error> {
         if self.losses.is_empty() {
             return Ok(());
@@ -240,7 +240,13 @@ impl Catalog {
         let is_kept =
             |it: &Object| Some(&it.to.index) >= horizons.last() && (it.to.time >= time || Some(it) >= oldest);
         self.objects.retain(|it| is_kept(it) || !self.losses.contains_key(it));
-        self.losses.retain(|it, _| is_kept(it));
+        let ranges = self.ranges();
+        let is_replaced = |it: &Object| {
+            let covers =
+                |range: &Range| range.from.index <= it.start().index && it.to.index <= range.to.index;
+            !it.is_base() && !self.sizes.contains_key(it) && ranges.iter().any(covers)
+        };
+        self.losses.retain(|it, _| is_kept(it) && !is_replaced(it));
         Ok(())
     }
 
@@ -288,6 +294,12 @@ impl Catalog {
             }
         };
         self.head_loss.iter().map(ToString::to_string).chain(self.losses.iter().map(describe)).collect()
+    }
+
+    /// Whether one of the lost objects is still in the bucket.
+    #[must_use]
+    pub fn has_damage(&self) -> bool {
+        self.losses.values().any(|error| matches!(error, Error::Damaged { .. }))
     }
 
     /// A line about changes after the last range, if any: they follow a loss, or their base is not complete.

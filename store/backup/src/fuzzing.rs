@@ -22,7 +22,12 @@ pub fn object(bytes: &[u8]) {
     let body = body.unwrap_or_else(|_| Bytes::copy_from_slice(bytes));
     let _ = Head::decode_all(body.clone());
     Batch::all(body.clone()).flatten().flat_map(|it| it.commands).for_each(|(it, _)| _ = Checkpoint::of(&it));
-    let mut replay =
-        Replay { store: Store::new(), time: Timestamp(0), index: Index(u64::MAX), revision: u64::MAX };
+    let mut replay = Replay {
+        store: Store::new(),
+        time: Timestamp(0),
+        is_time_exact: true,
+        index: Index(u64::MAX),
+        revision: u64::MAX,
+    };
     let _ = replay.apply("", body, Position { index: Index(u64::MAX), ..Position::default() });
 }

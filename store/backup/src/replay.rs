@@ -14,6 +14,8 @@ use crate::{Error, Position, Timestamp};
 pub(crate) struct Replay {
     pub(crate) store: Store,
     pub(crate) time: Timestamp,
+    /// Whether the commit time of the last write is known.
+    pub(crate) is_time_exact: bool,
     /// It stops after this batch, or before the write that would pass this revision.
     pub(crate) index: Index,
     pub(crate) revision: u64,
@@ -24,7 +26,7 @@ impl Replay {
     pub(crate) fn apply(&mut self, name: &str, body: Bytes, to: Position) -> Result<ControlFlow<()>, Error> {
         let (store, mut reader) = (&mut self.store, Reader::new(body));
         while store.applied() < to.index.min(self.index) {
-            let Batch { commands, end, .. } =
+            let Batch { commands, end, is_time_exact } =
                 Batch::read(&mut reader).map_err(|why| Error::damaged(name, why))?;
             if end.index <= store.applied() {
                 return Err(Error::damaged(name, "its batches are out of order"));
@@ -41,6 +43,9 @@ impl Replay {
                     return Err(Error::Other("a temporary file cannot be read; check the disk".to_owned()));
                 }
                 self.time = end.time;
+                if *is_write {
+                    self.is_time_exact = is_time_exact;
+                }
             }
             // Compactions free memory and disk space, as they did in the cluster.
             while store.scrub(1 << 16) {}

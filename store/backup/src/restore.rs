@@ -150,7 +150,7 @@ impl Catalog {
         scratch: &Path,
         progress: Progress<'_>,
     ) -> Result<Restored, Error> {
-        let Replay { store, mut time, .. } = loop {
+        let Replay { store, mut time, is_time_exact, .. } = loop {
             let point = self.choose(target).await?;
             let path = self.path_to(&point.last).ok_or_else(|| self.refusal(target))?;
             match self.replay(&path, point, scratch, progress).await {
@@ -159,6 +159,9 @@ impl Catalog {
             }
         };
         let mut warnings = self.problems();
+        if !is_time_exact && matches!(target, Target::Revision(_)) {
+            warnings.push(format!("the commit time of {target} is unknown; it was at or before {time}"));
+        }
         if let Target::Time(at) = target {
             // A replayed batch has a later time than its commit.
             time = time.min(at);
@@ -225,7 +228,7 @@ impl Catalog {
     ) -> Result<Replay, (Object, Error)> {
         let (bucket, base, changes) = (&self.bucket, path[0], &path[1..]);
         let store = base::download(bucket, base, scratch, progress).await.map_err(|error| (base, error))?;
-        let mut replay = Replay { store, time: base.to.time, index, revision };
+        let mut replay = Replay { store, time: base.to.time, is_time_exact: true, index, revision };
         let reads = stream::iter(changes).map(|it| async move { (*it, bucket.get(&it.name()).await) });
         let mut reads = reads.buffered(self.downloads(changes)).enumerate();
         while let Some((done, (object, envelope))) = reads.next().await {

@@ -93,7 +93,7 @@ impl Catalog {
             return Ok(Some((object, low)));
         }
         Err(unknown(format!(
-            "the commit times of revisions {} to {} are unknown, because the leader changed before they were uploaded\n  \
+            "the commit times of revisions {} to {} are unknown, because a later leader has uploaded them\n  \
              revision {} was committed by {}: choose a revision from {2} to {1}",
             low.revision + 1,
             high.revision,

@@ -128,8 +128,15 @@ async fn verify(format: Format, source: &Source, max_age: Option<Duration>) -> R
         (reports.iter().all(is_whole), reports.iter().any(|it| !it.branches.is_empty()));
     // The others are former clusters.
     let age = reports.iter().filter_map(|it| it.age).min();
+    let is_damaged = |it: &Report| it.catalog.stranded().is_some() && it.catalog.has_damage();
+    let advice = match reports.iter().any(is_damaged) {
+        true => {
+            "; move the damaged objects out of the bucket, and a running leader uploads a new base at its next audit"
+        }
+        false => "",
+    };
     show(format, reports);
-    ensure!(is_sound, "the backup is incomplete or damaged");
+    ensure!(is_sound, "the backup is incomplete or damaged{advice}");
     ensure!(
         !is_shared,
         "copies of a cluster have written to one directory; choose the current one with --cluster"

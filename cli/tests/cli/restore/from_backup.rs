@@ -70,7 +70,7 @@ fn a_missing_state_is_refused() {
     assert_eq!(next_revision(&new), 3);
 }
 
-/// The drill of the manual prints production's hash twice. Only its ports differ here.
+/// The drill of the manual prints production's hash twice, and fails on a damaged backup. Only its ports differ here.
 #[test]
 fn the_drill_works_as_written() {
     let (directory, url, _) = places();
@@ -87,6 +87,12 @@ fn the_drill_works_as_written() {
     shell.args(["-c", &script]).current_dir(&directory).env("PATH", path).env("ETCD_BACKUP_KEY_FILE", &key);
     let (status, said) = ended(shell.env("URL", &url).env("PRODUCTION", production.endpoints()));
     assert!(status.success() && said.matches(&hash.to_string()).count() == 2, "{said}");
+    production.kill_all();
+    let cluster =
+        fs::read_dir(directory.path().join("my bucket")).and_then(|mut it| it.next().expect("a cluster"));
+    fs::remove_dir_all(cluster.expect("a directory").path().join("parts")).expect("removed");
+    let (status, said) = ended(&mut shell);
+    assert!(!status.success() && said.contains("is missing"), "{said}");
 }
 
 /// Pods with the chart's flags start from a revision. Numbers of a values file arrive unchanged, also 0.

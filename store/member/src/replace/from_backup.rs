@@ -77,7 +77,6 @@ pub(crate) async fn run<P: Served>(
         published.clone(),
     )?;
     let Some(choice) = agree(settings, options, security, &port, creates).await? else {
-        tracing::warn!("the cluster exists already; ignoring --restore-url");
         port.close().await;
         let mut joining = settings.clone();
         joining.founding.state = ClusterState::Existing;
@@ -121,6 +120,11 @@ async fn agree(
             .iter()
             .any(|it| matches!(it, PeerReport::HasRun | PeerReport::NotListed | PeerReport::AwaitsAdded))
         {
+            tracing::warn!(
+                members = survey.summary(),
+                "the cluster exists already; ignoring --restore-url. If it has no quorum, use `synod recover` on a member \
+                 with data, or move the data of all members away to restore the backup"
+            );
             return Ok(None);
         }
         let reason = match (
@@ -140,7 +144,9 @@ async fn agree(
             }
         };
         if Instant::now() >= report_at {
-            tracing::warn!(reason, members = survey.summary(), "waiting to restore the backup");
+            let differs = |it: &Answer| matches!(it, Answer::Waiting { creates: theirs, .. } if *theirs != Some(creates));
+            let other_flags = survey.0.iter().find(|(_, it)| differs(it)).map(|(at, _)| at.to_string());
+            tracing::warn!(reason, other_flags, members = survey.summary(), "waiting to restore the backup");
             report_at = Instant::now() + REPORT;
         }
         tokio::time::sleep(RETRY).await;
