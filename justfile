@@ -22,6 +22,9 @@ prove etcd_directory:
     cargo test --release --no-fail-fast -p synod-check -p synod-fuzz
     cargo test --release -p synod-protocols --features mutants --test protocols mutants::
     cargo clippy --manifest-path bench/library/Cargo.toml --target-dir target --all-targets --locked -- -D warnings
+    just backup-sim
+    just backup-faults s3
+    just backup-faults azure --minutes 5
 
 # The tests that read other projects' public test files, from a directory laid out as testdata/README.md says.
 oracles directory:

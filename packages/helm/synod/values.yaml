@@ -32,7 +32,7 @@ tls:
 # Continuous backup.
 backup:
   url: ""  # Such as s3://bucket/prod. Empty: no backup.
-  interval: ""  # 400ms. With 1s, S3 charges less than half.
+  interval: ""  # 400ms. A longer one needs fewer requests.
   retention: 168h  # 0 deletes nothing.
   # A secret with variables such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
   credentialsSecret: ""

@@ -12,6 +12,7 @@ use crate::{Options, Position};
 const BASE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// From this age on, a base is replaced when the changes outweigh both it and `REPLAY_BYTES_MIN`.
 const BASE_AGE_MIN: Duration = Duration::from_secs(600);
+/// Fewer changes never outweigh a base.
 const REPLAY_BYTES_MIN: u64 = 256 << 20;
 /// What one more request costs a restore, in bytes.
 const REQUEST_BYTES: u64 = 32 << 10;

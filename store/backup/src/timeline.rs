@@ -121,8 +121,11 @@ impl Catalog {
 /// Whether a clock has jumped within this object: then other states have times in the period that it claims.
 fn is_jump(line: &[Object], place: usize) -> bool {
     let (from, to) = (line[place].start(), line[place].to);
-    let mut others = line.iter().map(|it| it.to).filter(|it| !(from.index..=to.index).contains(&it.index));
-    others.any(|it| from.time < it.time.minus(CLOCK_SKEW_MAX) && it.time < to.time.minus(CLOCK_SKEW_MAX))
+    let is_before = |a: &Position, b: &Position| a.time < b.time.minus(CLOCK_SKEW_MAX);
+    line.iter().map(|it| &it.to).any(|it| {
+        it.index < from.index && is_before(&from, it) && !is_before(&to, it)
+            || it.index > to.index && is_before(it, &to) && !is_before(it, &from)
+    })
 }
 
 /// Whether the first and the last of these objects both span `at` only because clocks differ a little.

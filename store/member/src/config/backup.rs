@@ -13,6 +13,7 @@ use crate::protocol::{Chosen, Job, Served, ServedProtocol};
 
 /// The longest `--backup-interval`.
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
+/// The shortest `--backup-interval`.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The flags that decide which state is restored.
 const SELECTORS: [&str; 5] =
