@@ -22,6 +22,9 @@ prove etcd_directory:
     cargo test --release --no-fail-fast -p synod-check -p synod-fuzz
     cargo test --release -p synod-protocols --features mutants --test protocols mutants::
     cargo clippy --manifest-path bench/library/Cargo.toml --target-dir target --all-targets --locked -- -D warnings
+    just backup-sim
+    just backup-faults s3
+    just backup-faults azure --minutes 5
 
 # The tests that read other projects' public test files, from a directory laid out as testdata/README.md says.
 oracles directory:
@@ -244,6 +247,21 @@ backup *flags:
 backup-s3:
     cargo build --package synod-cli --package synod-rig
     bench/backup-s3 target/debug/synod
+
+# Members under faults against `s3` (needs `weed`), `azure` (`azurite-blob`) or `webdav` (`rclone`), with a restore after each.
+backup-faults server="s3" *flags:
+    cargo build --package synod-cli --package synod-rig
+    bench/backup-faults target/debug/synod --server {{server}} {{flags}}
+
+# The continuous backup in the simulator: seeds, and then its mutants.
+backup-sim seeds="10000":
+    cargo run --features mutants -- simulate backup --seeds {{seeds}}
+    cargo run --features mutants -- simulate backup mutants
+
+# The backup's requests at several rates, and a restore from a week's backup; needs 3 GB in TMPDIR.
+backup-cost:
+    cargo build --package synod-cli
+    bench/backup-cost target/debug/synod
 
 # What each protocol gives and costs, and how that grows with the members; with `cargo xtask figures` into docs/evidence/figures/.
 family:
