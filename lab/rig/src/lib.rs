@@ -12,6 +12,9 @@
 //! | `port` | ports that nothing else can take |
 //! | `network`, `dialer` | relays between the members, for delays and partitions without root |
 //! | `slow_disk` | delayed syncs |
+//! | [`disk`] | power loss, slow syncs and I/O errors for a process that is started on a [`Disk`](disk::Disk) |
+//! | [`host`] | namespaces in which any server has its own address, and all its packets pass through this process |
+//! | `family` | the descendants of a process, and how long they wait for a CPU |
 //! | [`http`] | a blocking client for `/health`, `/metrics` and the JSON gateway |
 //! | `history` | the file in which clients record their operations |
 //! | [`usage`] | CPU time and memory of processes |
@@ -19,7 +22,12 @@
 mod certificate;
 mod cluster;
 mod dialer;
+pub mod disk;
+#[cfg(target_os = "linux")]
+mod errno;
+mod family;
 mod history;
+pub mod host;
 pub mod http;
 mod member;
 mod network;
@@ -33,6 +41,7 @@ mod wait;
 
 pub use certificate::{Certificate, Tls};
 pub use cluster::{Builder, Cluster};
+pub use family::CpuWait;
 pub use history::HistoryFile;
 pub use member::Member;
 pub use network::{Latency, Link};

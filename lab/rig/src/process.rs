@@ -15,6 +15,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, waitpgid};
 
+use crate::family;
 use crate::wait::wait_for;
 
 /// How much of the end of a log is read for an error message.
@@ -130,6 +131,16 @@ impl Process {
     /// Lets them continue.
     pub fn resume(&self) {
         self.signal_group(Signal::CONT);
+    }
+
+    /// Signals the child's descendants, also those that have left its group. It finds them only on Linux.
+    pub fn signal_descendants(&mut self, signal: Signal) {
+        if self.exit_status().is_none() {
+            let descendants = family::processes(self.id()).into_iter().skip(1);
+            descendants
+                .filter_map(|pid| Pid::from_raw(pid as i32))
+                .for_each(|pid| _ = kill_process(pid, signal));
+        }
     }
 
     fn signal_group(&self, signal: Signal) {

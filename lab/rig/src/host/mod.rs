@@ -1,0 +1,18 @@
+//! Hosts for any server, without root: each has its own address, ports and processes, and no route off the machine.
+//!
+//! A [`Host`] is a user and a network namespace. Its `eth0` is one end of a virtual cable, and this process holds the
+//! other end. A [`Frame`] reaches another host only if the caller passes it on, so any packet can be dropped or delayed.
+
+mod frame;
+#[cfg(target_os = "linux")]
+mod namespaces;
+#[cfg(target_os = "linux")]
+mod netlink;
+#[cfg(not(target_os = "linux"))]
+mod unsupported;
+
+pub use frame::{FRAME_BYTES_MAX, Frame, Packet};
+#[cfg(target_os = "linux")]
+pub use namespaces::Host;
+#[cfg(not(target_os = "linux"))]
+pub use unsupported::Host;

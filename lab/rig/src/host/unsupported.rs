@@ -1,0 +1,24 @@
+//! Other systems have no namespaces: a [`Host`] cannot be created there.
+#![allow(missing_docs)]
+
+use std::fs::File;
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::process::Command;
+
+pub enum Host {}
+
+impl Host {
+    pub fn create(_: &str, _: Ipv4Addr) -> anyhow::Result<Host> {
+        anyhow::bail!("this is not Linux")
+    }
+
+    pub fn cable(&self) -> &File {
+        match *self {}
+    }
+
+    pub fn shell(&self, _: &Path) -> io::Result<Command> {
+        match *self {}
+    }
+}
