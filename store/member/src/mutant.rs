@@ -1,10 +1,11 @@
 //! `--mutant=NAME`: serves with one rule left out, to show that `synod test --cluster` finds the bug.
 //!
-//! The flag exists only with the cargo feature `mutants`. The log's mutants are not offered: they lose data only when
-//! the power fails, which a test of real processes cannot cause.
+//! The flag exists only with the cargo feature `mutants`. The log's mutants lose data only when the power fails, so they
+//! need `synod test --server`.
 
 use synod_kv::mutants::Mutant as StoreMutant;
 use synod_replica::mutants::Mutant as ReplicaMutant;
+use synod_wal::mutants::Mutant as LogMutant;
 
 use crate::error::MemberError;
 use crate::flag::Flag;
@@ -13,7 +14,7 @@ use crate::protocol::Served;
 pub(crate) const FLAG: Flag = Flag::honoured(
     "mutant",
     "",
-    "Disable this rule of the protocol, the replica or the store; for tests only",
+    "Disable this rule of the protocol, the log, the replica or the store; for tests only",
 );
 
 /// Activates a mutant: the protocol's through its options, the others on this thread, which runs replica and store.
@@ -23,14 +24,21 @@ pub(crate) fn activate<P: Served>(name: &str, mut options: P::Options) -> Result
     }
     let of_store = StoreMutant::ALL.iter().copied().find(|mutant| mutant.name() == name);
     let of_replica = ReplicaMutant::ALL.iter().copied().find(|mutant| mutant.name() == name);
-    if of_store.is_none() && of_replica.is_none() && !P::set_option(&mut options, "mutant", name) {
+    let of_log = LogMutant::ALL.iter().copied().find(|mutant| mutant.name() == name);
+    if of_log.is_none()
+        && of_store.is_none()
+        && of_replica.is_none()
+        && !P::set_option(&mut options, "mutant", name)
+    {
         let mut names: Vec<&str> = P::mutants().into_iter().map(|(name, _)| name).collect();
         names.extend(ReplicaMutant::ALL.iter().map(|mutant| mutant.name()));
         names.extend(StoreMutant::ALL.iter().map(|mutant| mutant.name()));
+        names.extend(LogMutant::ALL.iter().map(|mutant| mutant.name()));
         return Err(MemberError::Options(format!("--mutant={name}: expected {}", names.join(", "))));
     }
     StoreMutant::activate(of_store);
     ReplicaMutant::activate(of_replica);
+    LogMutant::activate(of_log);
     tracing::warn!(mutant = name, "running with a planted bug");
     Ok(options)
 }

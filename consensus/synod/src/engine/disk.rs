@@ -171,6 +171,15 @@ impl<R, F> Drop for DiskThreads<R, F> {
 
 /// Runs a thread's work; a panic stops the member instead of blocking it forever.
 pub(super) fn guarded<W>(inbox: Arc<Inbox<W>>, work: impl FnOnce()) -> impl FnOnce() {
+    // Mutants are set for each thread, so a new thread takes that of its creator.
+    #[cfg(feature = "mutants")]
+    let work = {
+        let mutant = synod_wal::mutants::Mutant::ALL.iter().copied().find(|mutant| mutant.is_on());
+        move || {
+            synod_wal::mutants::Mutant::activate(mutant);
+            work();
+        }
+    };
     move || {
         if std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).is_err() {
             let _ = inbox.push(Event::DiskFailed("its thread panicked".to_owned()));
