@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use synod_check::assessment::{Assessment, Recording, Requirement};
+use synod_check::bracket::Bracket;
 use synod_check::budget::{Budget, Watcher};
 use synod_check::formats::{Format, Keys, Mapping, Options, Reader, Robustness};
 use synod_check::guarantees::Guarantee;
@@ -35,7 +36,7 @@ pub struct Args {
     json: bool,
     /// Exit with 1 unless every history has this level or guarantee (3 if that is unknown)
     #[arg(long, value_name = "LEVEL", value_parser = requirement)]
-    require: Option<Requirement>,
+    require: Option<Bracket>,
     /// Explain why the next level fails
     #[arg(long)]
     explain: bool,
@@ -55,6 +56,9 @@ pub struct Args {
     /// Initial value of every register: a number, a text, or nil
     #[arg(long, value_name = "VALUE", value_parser = datum, allow_hyphen_values = true)]
     initial: Option<Datum>,
+    /// The sum of a bank's balances [default: that of the reads before the first transfer, or else of most reads]
+    #[arg(long, alias = "total-amount", value_name = "AMOUNT", allow_negative_numbers = true)]
+    total: Option<i64>,
     /// Your own names for operations, for example fetch=read,store=write; NAME=ignore skips an operation
     #[arg(long, value_name = "NAME=OPERATION", value_parser = renaming, value_delimiter = ',')]
     map: Vec<(String, String)>,
@@ -72,11 +76,14 @@ pub struct Args {
     threads: Option<usize>,
 }
 
-fn requirement(name: &str) -> Result<Requirement, String> {
+fn requirement(name: &str) -> Result<Bracket, String> {
     let of_transactions = Level::TRANSACTIONS.into_iter().filter(|level| !Level::ALL.contains(level));
     let levels = Level::ALL.into_iter().chain(of_transactions).map(Level::name);
-    let known: Vec<&str> = levels.chain(Guarantee::ALL.iter().map(|guarantee| guarantee.name())).collect();
-    Requirement::by_name(name).ok_or_else(|| format!("unknown level; use one of {}", known.join(", ")))
+    let known: Vec<&str> = levels
+        .chain(Guarantee::ALL.iter().map(|guarantee| guarantee.name()))
+        .chain(Bracket::names())
+        .collect();
+    Bracket::by_name(name).ok_or_else(|| format!("unknown level; use one of {}", known.join(", ")))
 }
 
 fn format(name: &str) -> Result<Format, String> {
@@ -265,12 +272,38 @@ impl Run<'_> {
             return;
         }
         self.checked += 1;
-        if self.args.require.is_some_and(Requirement::is_isolation_level) {
+        if let Some(total) = self.args.total {
+            if recording.history.model != ModelKind::Bank {
+                let why = format!("--total applies to a bank, but this was read as {}", recording.read_as());
+                return self.unusable(Path::new(&recording.history.name), &why);
+            }
+            recording.set_total(total);
+        }
+        if self.args.require.as_ref().is_some_and(Bracket::is_isolation_level) {
             recording.judge_as_transactions();
         }
         if let Err(error) = self.judge(&recording) {
             self.failed = Some(error);
         }
+    }
+
+    /// Sets the exit status by `--require`, and returns the requirement that decided it.
+    fn require(&mut self, model: &Bracket, assessment: &Assessment<'_>) -> Requirement {
+        let file = &assessment.recording.history.name;
+        let (holds, by) = model.decided(assessment);
+        let (status, reason) = match holds {
+            Some(true) => (Status::Holds, "holds, because it follows from"),
+            Some(false) => (Status::Fails, "is violated, because it implies"),
+            None => (Status::Unknown, "is unknown, because the checker can only derive it from"),
+        };
+        if !model.is_exact() {
+            eprintln!("{file}: {} {reason} {}", model.name, by.name());
+        } else if matches!(by, Requirement::Guarantee(guarantee) if assessment.guarantee(guarantee).is_none())
+        {
+            eprintln!("{file}: {} does not apply to {}", by.name(), assessment.recording.read_as());
+        }
+        self.status = self.status.max(status);
+        by
     }
 
     fn judge(&mut self, recording: &Recording) -> anyhow::Result<()> {
@@ -285,18 +318,7 @@ impl Run<'_> {
         };
         let assessment = Assessment::of(recording, &budget);
         terminal.clear();
-        if let Some(required) = self.args.require {
-            if let Requirement::Guarantee(guarantee) = required
-                && assessment.guarantee(guarantee).is_none()
-            {
-                eprintln!("{}: {} does not apply to {}", history.name, guarantee.name(), recording.read_as());
-            }
-            self.status = self.status.max(match assessment.decided(required) {
-                Some(true) => Status::Holds,
-                Some(false) => Status::Fails,
-                None => Status::Unknown,
-            });
-        }
+        let required = self.args.require.as_ref().map(|model| self.require(model, &assessment));
         let mut out = std::io::stdout().lock();
         if self.args.json {
             writeln!(out, "{}", json::assessment_line(&assessment))?;
@@ -304,7 +326,7 @@ impl Run<'_> {
             write!(out, "{}", table::table(&assessment))?;
         }
         if self.args.explain
-            && let Some(words) = assessment.explanation(self.args.require)
+            && let Some(words) = assessment.explanation(required)
         {
             // With --json, standard output has JSON only.
             if self.args.json { eprintln!("{words}") } else { writeln!(out, "\n{words}")? }

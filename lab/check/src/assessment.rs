@@ -74,6 +74,30 @@ pub struct Assessment<'a> {
     pub guarantees: Vec<GuaranteeFinding>,
 }
 
+/// Corrects a finding of the ladder by what only the recording knows.
+fn amend(finding: &mut Finding, recording: &Recording, guarantees: &[GuaranteeFinding]) {
+    match finding.verdict.decided() {
+        // A stronger level says nothing about updates that no read came after.
+        Some(true) if finding.level == Level::Eventual && matches!(recording.workload, Workload::Model) => {
+            if let Some(unknown) = convergence::without_final_read(&recording.history, &recording.final_reads)
+            {
+                finding.verdict = unknown;
+                finding.algorithm = convergence::ALGORITHM.into();
+            }
+        }
+        // Where totals differ, the declared one says which read is wrong.
+        Some(false)
+            if recording.total.is_some()
+                && guarantees::balances::wrong_total(&recording.history).is_some() =>
+        {
+            if let Some(total) = guarantees.iter().find(|it| it.guarantee == Guarantee::ConstantTotal) {
+                finding.verdict = total.verdict.clone();
+            }
+        }
+        _ => {}
+    }
+}
+
 impl<'a> Assessment<'a> {
     /// Checks every level and guarantee that applies.
     pub fn of(recording: &'a Recording, budget: &Budget<'_>) -> Assessment<'a> {
@@ -92,6 +116,7 @@ impl<'a> Assessment<'a> {
             }
             _ => ladder::check_with_final_reads(history, &recording.final_reads, budget),
         };
+        report.findings.iter_mut().for_each(|finding| amend(finding, recording, &guarantees));
         let mut isolation = Vec::new();
         if matches!(recording.workload, Workload::SingleAccess) {
             let (findings, uncommitted) = transactions::single::judge(history, &report, budget);
@@ -117,19 +142,23 @@ impl<'a> Assessment<'a> {
         self.guarantees.iter().find(|finding| finding.guarantee == guarantee)
     }
 
-    /// Whether a requirement holds; `None` if that is unknown, if it does not apply to this workload, or if no
-    /// operation succeeded.
+    /// Whether a requirement holds; `None` if that is unknown, if it does not apply to this workload, or if the
+    /// history shows too little: no read or no write succeeded, or a reply does not match its call.
     pub fn decided(&self, requirement: Requirement) -> Option<bool> {
         if without_success(&self.recording.history).is_some() {
             return None;
         }
-        match requirement {
+        let decided = match requirement {
+            Requirement::Level(Level::Eventual) if let Some(finding) = self.convergence() => {
+                finding.verdict.decided()
+            }
             Requirement::Level(level) => {
                 let judged = self.finding(level).and_then(|finding| finding.verdict.decided());
                 judged.or_else(|| self.report.decided(level).filter(|_| self.recording.has_model()))
             }
             Requirement::Guarantee(guarantee) => self.guarantee(guarantee)?.verdict.decided(),
-        }
+        };
+        decided.filter(|holds| !holds || self.recording.doubt().is_none())
     }
 
     /// The verdict in one sentence.
@@ -176,7 +205,10 @@ impl<'a> Assessment<'a> {
             Verdict::Violated(evidence) => Some(&evidence.reason),
             _ => None,
         });
-        reason.map_or(String::new(), |reason| format!("; but {reason}"))
+        reason
+            .cloned()
+            .or_else(|| self.recording.doubt())
+            .map_or(String::new(), |reason| format!("; but {reason}"))
     }
 
     /// The finding on the final reads of a set or a counter.

@@ -15,33 +15,41 @@ type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 
 pub(crate) const ALGORITHM: &str = "final reads";
 
+const NO_FINAL_READ: &str = "no read succeeded after the last update; end the test with a read on each node";
+
 /// How many separate ranges the possible values of a counter may form before its convergence is unknown.
 const COUNTER_RANGES_MAX: usize = 1 << 14;
 
 /// Checks a history of sets or counters. `marked` has the invocation times of the reads that are marked as final.
 pub(crate) fn check(history: &History, marked: &[Time]) -> Verdict {
-    for_each_key(
-        history,
-        "no read succeeded after the last update; end the test with a read on each node",
-        |object| {
-            let finals = object.final_reads(marked);
-            match history.model {
-                ModelKind::Counter if finals.is_empty() => None,
-                ModelKind::Counter => Some(object.counter(&finals)),
-                _ => match object.elements() {
-                    Err(evidence) => Some(Verdict::Violated(evidence)),
-                    Ok(_) if finals.is_empty() => None,
-                    Ok(elements) => {
-                        let lost = finals.iter().find_map(|&read| object.lacks(&elements, read, "final"));
-                        Some(
-                            lost.or_else(|| object.differ(&elements, &finals))
-                                .map_or(Verdict::holds(), Verdict::Violated),
-                        )
-                    }
-                },
-            }
-        },
-    )
+    for_each_key(history, NO_FINAL_READ, |object| {
+        let finals = object.final_reads(marked);
+        match history.model {
+            ModelKind::Counter if finals.is_empty() => None,
+            ModelKind::Counter => Some(object.counter(&finals)),
+            _ => match object.elements() {
+                Err(evidence) => Some(Verdict::Violated(evidence)),
+                Ok(_) if finals.is_empty() => None,
+                Ok(elements) => {
+                    let lost = finals.iter().find_map(|&read| object.lacks(&elements, read, "final"));
+                    Some(
+                        lost.or_else(|| object.differ(&elements, &finals))
+                            .map_or(Verdict::holds(), Verdict::Violated),
+                    )
+                }
+            },
+        }
+    })
+}
+
+/// An unknown verdict, if some set or counter has no final read.
+pub(crate) fn without_final_read(history: &History, marked: &[Time]) -> Option<Verdict> {
+    let applies =
+        matches!(history.model, ModelKind::Set | ModelKind::Counter) && history.clock == Clock::Shared;
+    let has_one = |object: &Object<'_>| (!object.final_reads(marked).is_empty()).then(Verdict::holds);
+    applies
+        .then(|| for_each_key(history, NO_FINAL_READ, has_one))
+        .filter(|verdict| verdict.decided().is_none())
 }
 
 /// Jepsen's `set-full`: the read that was invoked last has every element that was known by then.

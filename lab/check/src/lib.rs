@@ -24,6 +24,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod assessment;
+pub mod bracket;
 pub mod brute;
 pub mod budget;
 pub mod builder;
@@ -31,6 +32,7 @@ pub mod causal;
 mod containers;
 mod convergence;
 pub mod custom;
+mod doubts;
 pub mod etcd;
 pub mod eventual;
 mod evidence;

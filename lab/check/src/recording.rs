@@ -2,7 +2,7 @@
 
 use crate::guarantees::log::Log;
 use crate::history::{Call, Datum, History, ModelKind, Time};
-use crate::reading;
+use crate::{doubts, reading};
 
 /// A history, with what its input says beyond the operations.
 #[derive(Clone, Debug)]
@@ -14,6 +14,10 @@ pub struct Recording {
     pub(crate) final_reads: Vec<Time>,
     /// The user or the file declared the initial value.
     pub(crate) initial_declared: bool,
+    /// The sum of a bank's balances, if the user declared it.
+    pub(crate) total: Option<i64>,
+    /// The line of the first transaction whose reply has other steps than its call.
+    pub(crate) mismatched_reply: Option<u32>,
 }
 
 /// The kind of workload, where the model does not say it.
@@ -33,7 +37,14 @@ pub(crate) enum Workload {
 
 impl From<History> for Recording {
     fn from(history: History) -> Recording {
-        Recording { history, workload: Workload::Model, final_reads: Vec::new(), initial_declared: true }
+        Recording {
+            history,
+            workload: Workload::Model,
+            final_reads: Vec::new(),
+            initial_declared: true,
+            total: None,
+            mismatched_reply: None,
+        }
     }
 }
 
@@ -52,6 +63,21 @@ impl Recording {
             && calls.all(|call| matches!(call, Call::Read | Call::Write(_)))
         {
             self.workload = Workload::SingleAccess;
+        }
+    }
+
+    /// Declares the sum of a bank's balances, which a history does not record.
+    pub fn set_total(&mut self, total: i64) {
+        self.total = Some(total);
+    }
+
+    /// Why no requirement counts as met, even if nothing violates it.
+    pub(crate) fn doubt(&self) -> Option<String> {
+        match self.mismatched_reply {
+            Some(line) => {
+                Some(format!("the reply to the transaction in line {line} has other steps than its call"))
+            }
+            None => doubts::one_sided(&self.history),
         }
     }
 

@@ -68,6 +68,9 @@ impl Ruling {
                 ..ruling
             };
         };
+        if let (Verdict::Holds(_), Some(doubt)) = (&verdict, recording.doubt()) {
+            return Ruling { sentence: format!("cannot decide {title}: {doubt}"), ..ruling };
+        }
         ruling.holds = verdict.decided();
         match (&verdict, requirement) {
             (Verdict::Holds(_), Requirement::Level(_)) => ruling.sentence = title.to_owned(),

@@ -117,7 +117,9 @@ pub fn did(history: &History, operation: &Operation) -> String {
 /// The name of a key; `None` for the only object of a history that names none.
 pub(crate) fn named(history: &History, key: Key) -> Option<String> {
     let name = history.key(key);
-    let only = history.keys.len() == 1 && matches!(name, Datum::Text(text) if &**text == "register");
+    // The other keys of a bank are its accounts.
+    let is_one_object = history.keys.len() == 1 || history.model == ModelKind::Bank;
+    let only = is_one_object && matches!(name, Datum::Text(text) if &**text == "register");
     (!only).then(|| self::key(history, key))
 }
 

@@ -17,7 +17,7 @@ use super::function::{Function, Mapping};
 use super::options::{Format, OPERATIONS_MAX, ReadPlan};
 use super::pipeline::for_each_form;
 use super::raw::RawValue;
-use super::script::{Event, Kind, Script};
+use super::script::{Event, Kind, Refusal, Script};
 use super::times::Times;
 use crate::builder::Builder;
 use crate::history::*;
@@ -124,7 +124,12 @@ impl<'a> Events<'a> {
         let is_final = kind == Kind::Invoke
             && function == Function::Read
             && map.get("final?").and_then(Form::bool) == Some(true);
-        let event = Event { process, kind, function, key, raw, time, id, line, is_final };
+        let refusal = match (kind == Kind::Fail).then(|| map.get("refusal")?.name()).flatten() {
+            Some("mismatch") => Some(Refusal::Mismatch),
+            Some("absent") => Some(Refusal::Absent),
+            _ => None,
+        };
+        let event = Event { process, kind, function, key, raw, time, id, line, is_final, refusal };
         self.script.push(event).map_err(|expected| map.expected(expected))
     }
 }

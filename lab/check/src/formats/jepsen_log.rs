@@ -202,8 +202,18 @@ fn event(
         }
     };
     let process = Some(process);
-    let event =
-        Event { process, kind, function, key: None, raw, time: None, id: None, line, is_final: false };
+    let event = Event {
+        process,
+        kind,
+        function,
+        key: None,
+        raw,
+        time: None,
+        id: None,
+        line,
+        is_final: false,
+        refusal: None,
+    };
     script.push(event).map_err(|expected| fail(0, expected))
 }
 

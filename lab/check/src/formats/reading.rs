@@ -11,6 +11,7 @@ use super::raw::{RawValue, key_name};
 use super::survey::{Keyed, Kinds, Survey};
 use super::{accesses, initial, logs};
 use crate::builder::Builder;
+use crate::doubts;
 use crate::guarantees::log::Log;
 use crate::history::*;
 use crate::recording::{Recording, Workload};
@@ -293,6 +294,8 @@ impl Reading {
         builder.close_open_calls();
         let history = builder.history_mut();
         history.model = self.model;
+        let mismatched =
+            matches!(self.workload, Workload::Model).then(|| doubts::mismatched_replies(history)).flatten();
         if !self.chosen && self.model == ModelKind::TxnRegister && accesses::as_registers(history) {
             self.workload = Workload::SingleAccess;
         }
@@ -314,6 +317,8 @@ impl Reading {
             recording.history.warnings.retain(|warning| warning.kind != WarningKind::ValueNotUnique);
         }
         recording.workload = self.workload;
+        recording.mismatched_reply = mismatched.as_ref().map(|warning| warning.line);
+        recording.history.warnings.extend(mismatched);
         recording.initial_declared = how.options.initial.is_some() || header.is_some();
         recording
     }

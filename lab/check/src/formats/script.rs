@@ -34,6 +34,15 @@ impl Kind {
     }
 }
 
+/// What a failed compare-and-set has found, if the history records that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    /// Not the expected value.
+    Mismatch,
+    /// No value.
+    Absent,
+}
+
 /// One event.
 #[derive(Clone, Debug)]
 pub(super) struct Event {
@@ -49,6 +58,7 @@ pub(super) struct Event {
     pub(super) line: u32,
     /// It is marked as a final read.
     pub(super) is_final: bool,
+    pub(super) refusal: Option<Refusal>,
 }
 
 /// How many events a piece holds.
@@ -215,7 +225,7 @@ struct Player {
 
 impl Player {
     fn event(&mut self, event: Event) -> Result<(), Expected> {
-        let Event { process, kind, function, key, raw, time, id, line, is_final } = event;
+        let Event { process, kind, function, key, raw, time, id, line, is_final, refusal } = event;
         let process = process.unwrap_or(Process(0));
         let time = time.unwrap_or_else(|| self.builder.next_time());
         if kind == Kind::Invoke {
@@ -241,7 +251,13 @@ impl Player {
                 self.late |= better.is_some();
                 (better, Outcome::Ok(reply))
             }
-            Kind::Fail => (None, Outcome::Failed),
+            Kind::Fail => match refusal.filter(|_| matches!(call, Call::Cas { .. })) {
+                Some(Refusal::Absent) if self.reading.model == ModelKind::Register => {
+                    (Some(Call::Read), Outcome::Ok(Reply::Value(Value::NIL)))
+                }
+                Some(_) => (None, Outcome::Ok(Reply::Flag(false))),
+                None => (None, Outcome::Failed),
+            },
             _ => (None, Outcome::Unknown),
         };
         self.builder.complete(process, call, outcome, time, line);

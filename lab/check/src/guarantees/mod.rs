@@ -26,8 +26,12 @@ pub(crate) fn check(recording: &Recording, budget: &Budget<'_>) -> Vec<Guarantee
         (Workload::Echo, _) => vec![run(Guarantee::Echo, "replies", &replies::echo)],
         (Workload::UniqueIds, _) => vec![run(Guarantee::UniqueIds, "replies", &replies::unique_ids)],
         (_, ModelKind::Bank) => vec![
-            run(Guarantee::ConstantTotal, "totals", &balances::constant_total),
-            run(Guarantee::Bank, "totals and balances", &balances::invariants),
+            run(Guarantee::ConstantTotal, "totals", &|history| {
+                balances::constant_total(history, recording.total)
+            }),
+            run(Guarantee::Bank, "totals and balances", &|history| {
+                balances::invariants(history, recording.total)
+            }),
         ],
         _ => Vec::new(),
     }
