@@ -21,14 +21,15 @@ pub struct Common {
     /// How long clients send requests
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = positive_seconds, help_heading = "Load")]
     pub time_limit: Duration,
-    /// Requests per second, of all clients together [default with --bin: 5]
+    /// Requests per second, of all clients together [default with --bin: 5, with --server: 50]
     #[arg(long, value_name = "N", value_parser = non_negative, help_heading = "Load")]
     pub rate: Option<f64>,
-    /// Number of clients; 4n means four for each node [default with --bin: 1n]
+    /// Number of clients; 4n means four for each node [default with --bin or --server: 1n]
     #[arg(long, value_name = "N", value_parser = concurrency, help_heading = "Load")]
     pub concurrency: Option<Concurrency>,
 
-    /// Faults to inject, separated by commas: partition, kill, pause, loss, duplicate, reorder, members, or all
+    /// Faults to inject, separated by commas: partition, kill, pause, loss, duplicate, reorder, leader, power, slow-disk,
+    /// disk-error, members, or all
     #[arg(long, value_name = "FAULTS", value_delimiter = ',', value_parser = nemesis, help_heading = "Faults")]
     pub nemesis: Vec<Nemesis>,
     /// Average time from the start of a fault to its end, and from there to the next one of its kind

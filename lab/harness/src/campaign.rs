@@ -81,10 +81,15 @@ fn fault_kinds(args: &Common, subject: &dyn Subject) -> anyhow::Result<Vec<Fault
     kinds.sort_unstable();
     kinds.dedup();
     let scheduled = args.schedule.as_ref().map_or(&[][..], |schedule| &schedule.0);
-    let mut all = kinds.iter().chain(scheduled.iter().map(|fault| &fault.kind));
-    if let Some(kind) = all.find(|kind| !supported.contains(kind)) {
-        let names: Vec<&str> = supported.iter().map(|kind| kind.name()).collect();
-        bail!("the fault `{}` is not available in this test; use {}", kind.name(), names.join(", "));
+    let drawn = kinds.iter().map(|kind| (*kind, &Aim::Random));
+    for (kind, aim) in drawn.chain(scheduled.iter().map(|fault| (fault.kind, &fault.aim))) {
+        if let Some(reason) = subject.obstacle(kind, aim) {
+            bail!(
+                "the fault `{}` is not available in this test: {reason}; use {}",
+                kind.name(),
+                FaultKind::list(supported)
+            );
+        }
     }
     let nodes = subject.nodes();
     for fault in scheduled {
@@ -94,7 +99,7 @@ fn fault_kinds(args: &Common, subject: &dyn Subject) -> anyhow::Result<Vec<Fault
         );
         if matches!(&fault.aim, Aim::Node(name) if !nodes.contains(name)) {
             bail!(
-                "--schedule: {fault} has an unknown target; use busiest, ack, random, all, {}",
+                "--schedule: {fault} has an unknown target; use busiest, ack, new-leader, mid-write, random, all, {}",
                 nodes.join(", ")
             );
         }

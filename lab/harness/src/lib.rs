@@ -12,7 +12,8 @@
 //! | [`campaign`] | many seeds side by side, repetition, shrinking, reports |
 //! | [`cluster`] | the subject of `--cluster`: real members of Synod or etcd |
 //!
-//! `nodes` is the subject for programs that speak Maelstrom's protocol, and `workloads` are its clients.
+//! `nodes` is the subject for programs that speak Maelstrom's protocol and for servers whose client does.
+//! `workloads` are its clients.
 
 pub mod args;
 pub mod campaign;
@@ -29,6 +30,7 @@ pub mod schedule;
 mod shrink;
 mod store;
 pub mod subject;
+mod trail;
 mod workloads;
 
 use std::process::ExitCode;
@@ -38,7 +40,7 @@ pub use nodes::fuzzing;
 
 use subject::Subject;
 
-/// Test a distributed program, in any language, under faults
+/// Test a distributed program or server, in any language, under faults
 #[derive(clap::Args, Debug)]
 #[command(
     args_override_self = true,
@@ -51,7 +53,7 @@ pub struct Args {
     common: args::Common,
     #[command(flatten)]
     cluster: cluster::Args,
-    /// What the clients do. With --bin: echo, unique-ids, broadcast, g-set, g-counter, pn-counter, kafka, lin-kv (the
+    /// What the clients do. With --bin or --server: echo, unique-ids, broadcast, g-set, g-counter, pn-counter, kafka, lin-kv (the
     /// default), txn-list-append or txn-rw-register. With --cluster: one or more of register, watch, lease, lock
     #[arg(long, short, value_name = "NAME")]
     workload: Option<String>,

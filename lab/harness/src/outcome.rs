@@ -29,12 +29,33 @@ pub struct Verdict {
     pub evidence: String,
     /// The time of the violation, on the clock of the [`EventLog`].
     pub at: Option<Duration>,
+    /// The operations that prove a violation.
+    pub operations: Vec<CitedOperation>,
+}
+
+/// An operation that a verdict names.
+#[derive(Clone, Debug)]
+pub struct CitedOperation {
+    /// "process c7@n2 added 6".
+    pub text: String,
+    /// Its start, on the clock of the [`EventLog`].
+    pub invoked: Duration,
+    /// Its end; its start if the outcome is unknown.
+    pub completed: Duration,
+    /// For each of its writes the key, if it has one, and the value.
+    pub written: Vec<Vec<String>>,
 }
 
 impl Verdict {
     /// A verdict without evidence or time.
     pub fn new(validity: Validity, sentence: impl Into<String>) -> Verdict {
-        Verdict { validity, sentence: sentence.into(), evidence: String::new(), at: None }
+        Verdict {
+            validity,
+            sentence: sentence.into(),
+            evidence: String::new(),
+            at: None,
+            operations: Vec::new(),
+        }
     }
 
     /// Whether the run failed.

@@ -3,7 +3,7 @@
 use synod_sim::diagram::external::{ExternalRun, Kind, Period};
 
 use crate::outcome::{Outcome, Validity};
-use crate::report;
+use crate::{report, trail};
 
 /// The most faults that the page of `synod test` lists in words. The diagram shows all.
 const STORY_FAULTS_MAX: usize = 12;
@@ -32,6 +32,10 @@ pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
     }
     let periods =
         faults.iter().map(|it| Period { row: it.row, from: it.from, to: it.to, name: it.title.clone() });
+    let mut shown = events.take();
+    // The page sorts them in the same way, so a position here is one there.
+    shown.sort_by_key(|event| event.at);
+    let trails = trail::script(&verdict.operations, &shown, faults);
     let run = ExternalRun {
         command: command.to_owned(),
         verdict: verdict.headline(),
@@ -40,9 +44,11 @@ pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
         violation: violation.flatten(),
         story,
         faults: periods.collect(),
-        events: events.take(),
+        events: shown,
         rows: std::mem::take(&mut events.rows),
         downtimes: std::mem::take(&mut events.downtimes),
     };
-    run.page()
+    let mut page = run.page();
+    page.insert_str(page.rfind("</body>").expect("the page has a body"), &trails);
+    page
 }

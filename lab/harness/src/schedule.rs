@@ -32,10 +32,18 @@ pub enum FaultKind {
     Reorder,
     /// A member of a cluster is replaced.
     Members,
+    /// The leader is cut off, and then each of its successors.
+    Leader,
+    /// A node is killed, and its directory loses what was not synced.
+    Power,
+    /// A node's syncs are delayed.
+    SlowDisk,
+    /// A node's syncs fail, and perhaps its writes.
+    DiskError,
 }
 
 impl FaultKind {
-    const NAMES: [(FaultKind, &'static str); 7] = [
+    const NAMES: [(FaultKind, &'static str); 11] = [
         (FaultKind::Partition, "partition"),
         (FaultKind::Kill, "kill"),
         (FaultKind::Pause, "pause"),
@@ -43,7 +51,27 @@ impl FaultKind {
         (FaultKind::Duplicate, "duplicate"),
         (FaultKind::Reorder, "reorder"),
         (FaultKind::Members, "members"),
+        (FaultKind::Leader, "leader"),
+        (FaultKind::Power, "power"),
+        (FaultKind::SlowDisk, "slow-disk"),
+        (FaultKind::DiskError, "disk-error"),
     ];
+
+    /// "kill, pause".
+    pub fn list(kinds: &[FaultKind]) -> String {
+        kinds.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Whether it needs control of a node's files.
+    pub fn is_of_disk(self) -> bool {
+        matches!(self, FaultKind::Power | FaultKind::SlowDisk | FaultKind::DiskError)
+    }
+
+    /// Whether it affects only the traffic between nodes.
+    pub fn is_of_network(self) -> bool {
+        use FaultKind::{Duplicate, Leader, Loss, Partition, Reorder};
+        matches!(self, Partition | Loss | Duplicate | Reorder | Leader)
+    }
 
     /// Its name on the command line.
     pub fn name(self) -> &'static str {
@@ -68,6 +96,10 @@ pub enum Aim {
     Busiest,
     /// The next node to acknowledge an update. The fault waits for that acknowledgement.
     Ack,
+    /// The next node to become the leader, as far as the traffic shows. The fault waits for that.
+    NewLeader,
+    /// The busiest node, when it has passed a write on to one peer; for a power loss, during a sync.
+    MidWrite,
     /// A node chosen by the seed.
     Random,
     /// All nodes at once.
@@ -99,6 +131,12 @@ impl Fault {
 
     /// The links (from, to) that a partition cuts among so many nodes, placed so that `target` loses the most.
     pub fn cuts(&self, nodes: usize, target: usize, rng: &mut Rng) -> Vec<(usize, usize)> {
+        if self.kind == FaultKind::Leader {
+            return (0..nodes)
+                .filter(|it| *it != target)
+                .flat_map(|it| [(it, target), (target, it)])
+                .collect();
+        }
         let Some(shape) = self.shape else { return Vec::new() };
         let (ids, target): (Vec<NodeId>, _) =
             ((0..nodes as u64).map(NodeId).collect(), NodeId(target as u64));
@@ -133,6 +171,8 @@ impl fmt::Display for Fault {
         let aim = match &self.aim {
             Aim::Busiest => "busiest",
             Aim::Ack => "ack",
+            Aim::NewLeader => "new-leader",
+            Aim::MidWrite => "mid-write",
             Aim::Random => "random",
             Aim::All => "all",
             Aim::Node(name) => name,
@@ -149,7 +189,8 @@ impl FromStr for Fault {
         let malformed =
             || format!("`{text}` is not KIND[:SHAPE]@START+DURATION[:TARGET], such as kill@2.5+1:ack");
         let (what, rest) = text.split_once('@').ok_or_else(malformed)?;
-        let (times, aim) = rest.split_once(':').unwrap_or((rest, "random"));
+        let (times, aim) =
+            rest.split_once(':').unwrap_or((rest, if what == "leader" { "busiest" } else { "random" }));
         let (at, duration) = times.split_once('+').ok_or_else(malformed)?;
         let (kind, shape) = what.split_once(':').map_or((what, None), |(kind, shape)| (kind, Some(shape)));
         let kind: FaultKind = kind.parse()?;
@@ -167,8 +208,12 @@ impl FromStr for Fault {
             "" => return Err(malformed()),
             "busiest" => Aim::Busiest,
             "ack" => Aim::Ack,
+            "new-leader" => Aim::NewLeader,
+            "mid-write" => Aim::MidWrite,
             "random" => Aim::Random,
-            "all" if shape.is_some() => return Err(format!("`{text}`: a partition is aimed at one node")),
+            "all" if shape.is_some() || kind == FaultKind::Leader => {
+                return Err(format!("`{text}`: a partition is aimed at one node"));
+            }
             "all" => Aim::All,
             name => Aim::Node(name.to_owned()),
         };
@@ -199,14 +244,41 @@ impl Schedule {
                 }
                 let slot = about(&mut rng, interval);
                 // A node that is back at once finds other bugs than one that stays away.
-                let duration = if kind == FaultKind::Kill && rng.chance(0.5) {
+                let duration = if matches!(kind, FaultKind::Kill | FaultKind::Power) && rng.chance(0.5) {
                     about(&mut rng, slot / 20)
                 } else {
                     slot
                 };
                 let shape = (kind == FaultKind::Partition).then(|| draw_shape(number, first_shape, &mut rng));
-                faults.push(Fault { kind, shape, at, duration, aim: draw_aim(kind, &mut rng) });
+                faults.push(Fault { kind, shape, at, duration, aim: draw_aim(kind, number, &mut rng) });
                 at += slot + about(&mut rng, interval);
+            }
+        }
+        faults.sort_by_key(|fault| fault.at);
+        Schedule(faults)
+    }
+
+    /// Like [`Schedule::draw`], but the kinds take turns, and a fault overlaps at most the next one.
+    ///
+    /// Real servers need seconds to recover. Under many kinds at once they would never serve, and a run would show nothing.
+    pub fn draw_in_turns(
+        seed: u64,
+        kinds: &[FaultKind],
+        interval: Duration,
+        time_limit: Duration,
+    ) -> Schedule {
+        let mut rng = Rng::new(seed);
+        let turn = (interval * 2).min(time_limit / (kinds.len() as u32 + 1));
+        let mut faults = Vec::new();
+        let mut places: Vec<usize> = (0..kinds.len()).collect();
+        for &kind in kinds {
+            let place = places.swap_remove(rng.below(places.len() as u64) as usize);
+            for (round, mut fault) in
+                Schedule::draw(seed, &[kind], turn * 2 / 3, time_limit * 2).0.into_iter().enumerate()
+            {
+                let at = turn.mul_f64((round * kinds.len() + place) as f64 + 0.4 + rng.unit() * 0.6);
+                fault.at = Duration::from_millis(at.as_millis() as u64);
+                faults.extend((at < time_limit).then_some(fault));
             }
         }
         faults.sort_by_key(|fault| fault.at);
@@ -223,14 +295,19 @@ fn draw_shape(number: usize, first: usize, rng: &mut Rng) -> Shape {
     }
 }
 
-fn draw_aim(kind: FaultKind, rng: &mut Rng) -> Aim {
+fn draw_aim(kind: FaultKind, number: usize, rng: &mut Rng) -> Aim {
     let aims: &[Aim] = match kind {
         FaultKind::Partition | FaultKind::Pause => {
             &[Aim::Busiest, Aim::Busiest, Aim::Ack, Aim::Ack, Aim::Random]
         }
         FaultKind::Kill => &[Aim::Busiest, Aim::Ack, Aim::Ack, Aim::Random, Aim::All],
         FaultKind::Loss | FaultKind::Duplicate | FaultKind::Reorder => &[Aim::All, Aim::All, Aim::Busiest],
-        FaultKind::Members => &[Aim::Busiest, Aim::Random],
+        FaultKind::Members | FaultKind::SlowDisk => &[Aim::Busiest, Aim::Random],
+        FaultKind::Leader => &[Aim::MidWrite, Aim::Busiest],
+        // Replication hides a missing sync unless all copies are lost at once.
+        FaultKind::Power if number.is_multiple_of(2) => &[Aim::All],
+        FaultKind::Power => &[Aim::MidWrite, Aim::MidWrite, Aim::Ack, Aim::NewLeader],
+        FaultKind::DiskError => &[Aim::Busiest, Aim::Random, Aim::All],
     };
     aims[rng.below(aims.len() as u64) as usize].clone()
 }
@@ -266,7 +343,9 @@ mod tests {
     #[test]
     fn schedules_round_trip() {
         for seed in 0..200 {
-            let schedule = drawn(seed, 1 + seed % 30, 5);
+            let kinds = FaultKind::NAMES.map(|(kind, _)| kind);
+            let draw = if seed < 100 { Schedule::draw } else { Schedule::draw_in_turns };
+            let schedule = draw(seed, &kinds, Duration::from_secs(1 + seed % 30), Duration::from_secs(5));
             assert_eq!(schedule.to_string().parse(), Ok(schedule.clone()));
             assert!(
                 FaultKind::NAMES.iter().all(|(kind, _)| schedule.0.iter().any(|fault| fault.kind == *kind))

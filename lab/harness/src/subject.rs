@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::args::Nemesis;
 use crate::outcome::Outcome;
-use crate::schedule::{FaultKind, Schedule};
+use crate::schedule::{Aim, FaultKind, Schedule};
 
 /// Something that can be tested.
 pub trait Subject: Sync {
@@ -15,8 +15,11 @@ pub trait Subject: Sync {
     /// The names of its nodes.
     fn nodes(&self) -> Vec<String>;
 
-    /// The faults that it can inject.
+    /// The faults of `--nemesis all`.
     fn fault_kinds(&self) -> &[FaultKind];
+
+    /// Why it cannot inject a kind of fault with this aim.
+    fn obstacle(&self, kind: FaultKind, aim: &Aim) -> Option<String>;
 
     /// The faults of a run without `--nemesis`.
     fn default_nemesis(&self) -> Nemesis {
@@ -30,15 +33,10 @@ pub trait Subject: Sync {
         kinds: &[FaultKind],
         interval: Option<Duration>,
         time_limit: Duration,
-    ) -> Schedule {
-        let interval = interval.unwrap_or((time_limit / 5).min(Duration::from_secs(10)));
-        Schedule::draw(seed, kinds, interval, time_limit)
-    }
+    ) -> Schedule;
 
-    /// How many runs share the machine by default. Nodes mostly wait, so a core has room for many.
-    fn jobs(&self, cores: usize) -> usize {
-        (16 * cores / self.nodes().len().max(1)).clamp(1, 8 * cores)
-    }
+    /// How many runs share the machine by default.
+    fn jobs(&self, cores: usize) -> usize;
 
     /// Executes one run. It may be called from several threads at once.
     ///

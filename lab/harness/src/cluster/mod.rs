@@ -34,7 +34,7 @@ use self::members::node_name;
 pub(crate) use self::settings::ClusterTest;
 use crate::args::Nemesis;
 use crate::outcome::Outcome;
-use crate::schedule::{FaultKind, Schedule};
+use crate::schedule::{Aim, FaultKind, Schedule};
 use crate::subject::{Subject, Trial};
 
 /// The flags of a test of real members.
@@ -61,6 +61,16 @@ impl Subject for ClusterTest {
             [FaultKind::Partition, FaultKind::Kill, FaultKind::Pause, FaultKind::Members];
         // PBFT's members are fixed by their keys. With fewer than three, a removal leaves no majority of the old ones.
         if self.program.needs_keys || self.members < 3 { &KINDS[..3] } else { &KINDS }
+    }
+
+    fn obstacle(&self, kind: FaultKind, aim: &Aim) -> Option<String> {
+        let reason = match kind {
+            _ if matches!(aim, Aim::NewLeader | Aim::MidWrite) => "its target needs --server or --bin",
+            _ if self.fault_kinds().contains(&kind) => return None,
+            FaultKind::Members => "it needs three members, and a protocol that can change them",
+            _ => "it needs --server or --bin",
+        };
+        Some(reason.to_owned())
     }
 
     fn default_nemesis(&self) -> Nemesis {

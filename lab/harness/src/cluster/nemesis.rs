@@ -72,9 +72,7 @@ impl<'a> Nemesis<'a> {
                 count(&paused, "paused")
             }
             FaultKind::Members => self.replace(member, rng)?,
-            FaultKind::Loss | FaultKind::Duplicate | FaultKind::Reorder => {
-                unreachable!("TCP hides these faults")
-            }
+            _ => unreachable!("other faults are refused before the run"),
         };
         let failed = counted(load.history.errors() - errors, "request");
         self.injected.lock().push(InjectedFault {
@@ -102,6 +100,7 @@ impl<'a> Nemesis<'a> {
                 (0..size).find(|member| node_name(*member) == *name).map(|member| (member, ""))
             }
             Aim::Random | Aim::All => None,
+            Aim::NewLeader | Aim::MidWrite => unreachable!("these aims are refused before the run"),
         };
         aimed.unwrap_or((random, ""))
     }

@@ -13,3 +13,26 @@ pub(super) enum Address {
     /// A position in [`SERVICES`].
     Service(usize),
 }
+
+/// What the event loop waits for, of each node.
+#[derive(Clone, Copy)]
+pub(super) enum Channel {
+    Stdin,
+    Stdout,
+    Stderr,
+    ServerLog,
+    Cable,
+}
+
+impl Channel {
+    const ALL: [Channel; 5] =
+        [Channel::Stdin, Channel::Stdout, Channel::Stderr, Channel::ServerLog, Channel::Cable];
+
+    pub(super) fn token(self, node: usize) -> mio::Token {
+        mio::Token(node * Channel::ALL.len() + self as usize)
+    }
+
+    pub(super) fn of(token: mio::Token) -> (usize, Channel) {
+        (token.0 / Channel::ALL.len(), Channel::ALL[token.0 % Channel::ALL.len()])
+    }
+}

@@ -12,6 +12,10 @@ pub(crate) struct Args {
     /// The program to test; it is started once for each node
     #[arg(long, value_name = "PROGRAM", help_heading = "Program")]
     pub(super) bin: Option<PathBuf>,
+    /// Test a server that has its own network protocol. The YAML file names its start command, its ready-port, and a
+    /// client program. Defaults: 3 nodes, --timeout 3, --init-timeout 40
+    #[arg(long, value_name = "FILE", conflicts_with = "bin", help_heading = "Program")]
+    pub(super) server: Option<PathBuf>,
     /// Names of the nodes [default: n1 to n5; with --node-count, n0 and up]
     #[arg(long, short, alias = "node", value_name = "NAMES", value_delimiter = ',', action = clap::ArgAction::Append, help_heading = "Program")]
     pub(super) nodes: Vec<String>,
@@ -30,7 +34,7 @@ pub(crate) struct Args {
     /// How long a node may take to start and answer init [default: 10, or 40 with parallel runs; at least the node count]
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Program")]
     pub(super) init_timeout: Option<Duration>,
-    /// Time without faults before the final reads [default: 10]
+    /// Time without faults in which nodes must serve again, and then the wait before the final reads [default: 10]
     #[arg(long, value_name = "SECONDS", value_parser = seconds, help_heading = "Program")]
     pub(super) recovery_time: Option<Duration>,
 

@@ -12,6 +12,7 @@ use crate::workloads::Request;
 pub(super) struct Pending {
     pub(super) request: Request,
     pub(super) sent: Duration,
+    /// On the clock of timeouts.
     pub(super) deadline: Duration,
 }
 

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use super::nemesis::{Nemesis, Started};
+use super::nemesis::{Armed, Nemesis, Started};
 use super::node::Stage;
 use super::run::{Run, Step};
 use crate::events::Kind;
@@ -16,38 +16,38 @@ impl Run<'_> {
         self.end_faults(now)?;
         while let Some((_, fault)) = self.nemesis.planned.pop_front_if(|(at, _)| *at <= now) {
             match fault.aim {
-                Aim::Ack => {
-                    self.nemesis.armed.push((now + fault.duration.max(Duration::from_secs(1)), fault))
+                Aim::Ack | Aim::NewLeader | Aim::MidWrite => {
+                    let latest = now + fault.duration.max(Duration::from_secs(1));
+                    self.nemesis.armed.push(Armed { fault, latest, continues: None });
                 }
                 _ => self.start_fault(&fault, None)?,
             }
         }
-        let overdue: Vec<_> = self.nemesis.armed.extract_if(.., |(latest, _)| *latest <= now).collect();
-        overdue.iter().try_for_each(|(_, fault)| self.start_fault(fault, None))
-    }
-
-    /// A node has just acknowledged an update. What it printed after that has not been routed yet.
-    pub(super) fn acknowledged(&mut self, node: usize) -> Step {
-        match self.nemesis.armed.is_empty() {
-            true => Ok(()),
-            false => {
-                let (_, fault) = self.nemesis.armed.remove(0);
-                self.start_fault(&fault, Some(node))
-            }
+        let overdue: Vec<_> = self.nemesis.armed.extract_if(.., |armed| armed.latest <= now).collect();
+        for armed in overdue.iter().filter(|armed| armed.continues.is_none()) {
+            self.start_fault(&armed.fault, None)?;
         }
+        self.update_disks()
     }
 
     /// Ends all faults, and drops the rest of the schedule.
     pub(super) fn heal(&mut self) -> Step {
         self.nemesis.planned.clear();
         // They are reported as faults without an effect.
-        for (_, fault) in std::mem::take(&mut self.nemesis.armed) {
-            self.record_fault(&fault, Vec::new(), "no node (no update was acknowledged)".to_owned());
+        for armed in std::mem::take(&mut self.nemesis.armed).iter().filter(|armed| armed.continues.is_none())
+        {
+            let missing = match armed.fault.aim {
+                Aim::Ack => "no update was acknowledged",
+                Aim::NewLeader => "no new leader was seen",
+                _ => "no write was seen",
+            };
+            self.record_fault(&armed.fault, Vec::new(), format!("no node ({missing})"));
         }
         self.end_faults(Duration::MAX)
     }
 
-    fn start_fault(&mut self, fault: &Fault, acknowledger: Option<usize>) -> Step {
+    /// `awaited` is the node whose moment the fault has waited for.
+    pub(super) fn start_fault(&mut self, fault: &Fault, awaited: Option<usize>) -> Step {
         let mut rng = fault.rng(self.trial.seed);
         let count = self.nodes.len();
         // A rotation, so that ties and the random choice depend on the seed only.
@@ -56,9 +56,11 @@ impl Run<'_> {
         let candidates = (0..count)
             .map(|it| (first + it) % count)
             .filter(|&it| !needs_process || self.nodes[it].stage != Stage::Down);
-        let (targets, reason): (Vec<usize>, _) = match (&fault.aim, acknowledger) {
+        let (targets, reason): (Vec<usize>, _) = match (&fault.aim, awaited) {
+            (Aim::NewLeader, Some(node)) => (vec![node], " (the new leader)"),
+            (Aim::MidWrite, Some(node)) => (vec![node], " (in the middle of a write)"),
             (_, Some(node)) => (vec![node], " (right after its acknowledgement)"),
-            (Aim::Busiest, _) => (
+            (Aim::Busiest | Aim::NewLeader | Aim::MidWrite, _) => (
                 candidates
                     .max_by_key(|&it| (self.nodes[it].stage != Stage::Down, self.nodes[it].activity))
                     .into_iter()
@@ -75,9 +77,15 @@ impl Run<'_> {
             _ => "all nodes".to_owned(),
         };
         let number = self.record_fault(fault, targets.clone(), target);
+        if fault.kind == FaultKind::Power {
+            // The last node must not get the time to sync while the first is rolled back.
+            targets.iter().for_each(|&node| self.pause_node(node));
+        } else if fault.kind == FaultKind::Leader {
+            self.await_successor(fault, number, &mut rng);
+        }
         for node in targets {
             match fault.kind {
-                FaultKind::Partition => {
+                FaultKind::Partition | FaultKind::Leader => {
                     let cuts = fault.cuts(count, node, &mut rng);
                     let link = |(from, to): &(usize, usize)| {
                         format!("{}→{}", self.nodes[*from].name, self.nodes[*to].name)
@@ -91,11 +99,9 @@ impl Run<'_> {
                     );
                     self.nemesis.started[number].cuts = cuts.into_iter().collect();
                 }
-                FaultKind::Pause => self.nodes[node].pause(),
-                FaultKind::Kill => {
-                    self.stop_node(node)?;
-                    self.nemesis.started[number].requests += self.disconnect(node)?;
-                }
+                FaultKind::Pause => self.pause_node(node),
+                FaultKind::Kill => self.nemesis.started[number].requests += self.kill_node(node)?,
+                FaultKind::Power => self.cut_power(node, number)?,
                 _ => {}
             }
         }
@@ -114,6 +120,8 @@ impl Run<'_> {
             rng: fault.rng(self.trial.seed).fork(),
             messages: 0,
             requests: 0,
+            disk_calls: 0,
+            loss: Default::default(),
             report: InjectedFault {
                 title: fault.title(),
                 row,
@@ -126,27 +134,67 @@ impl Run<'_> {
         number
     }
 
-    fn end_faults(&mut self, until: Duration) -> Step {
+    pub(super) fn end_faults(&mut self, until: Duration) -> Step {
         let (now, Nemesis { active, started, .. }) = (self.now(), &mut self.nemesis);
         let over: Vec<usize> = active.extract_if(.., |it| started[*it].report.to <= until).collect();
         for number in over {
             let fault = &mut self.nemesis.started[number];
             (fault.report.to, fault.cuts) = (now, HashSet::new());
-            let (kind, from) = (fault.kind, fault.report.from);
-            for node in fault.targets.clone() {
-                let stays_paused = self.nemesis.holding(FaultKind::Pause, node).is_some();
-                if kind == FaultKind::Kill {
-                    self.events.down(node, from, now);
-                    self.start_node(node)?;
-                    if stays_paused {
-                        self.nodes[node].pause();
-                    }
-                } else if kind == FaultKind::Pause && !stays_paused {
-                    self.nodes[node].resume();
-                    self.nodes[node].last_input = now;
+            let (kind, targets) = (fault.kind, fault.targets.clone());
+            self.recovery.faults_ended = now;
+            self.update_disks()?;
+            for &node in &targets {
+                // A failed disk is repaired with the machine off. That also exposes a program that ignored the error.
+                if kind == FaultKind::DiskError && self.had_disk_error(node) {
+                    self.cut_power(node, number)?;
+                } else if kind == FaultKind::Pause && self.nemesis.holding(kind, node).is_none() {
+                    self.resume_node(node);
                 }
             }
+            targets.into_iter().try_for_each(|node| self.restart_node(node))?;
         }
         Ok(())
+    }
+
+    /// Starts a node that is down, unless a fault keeps it so.
+    pub(super) fn restart_node(&mut self, node: usize) -> Step {
+        let is_held = [FaultKind::Kill, FaultKind::Power]
+            .iter()
+            .any(|kind| self.nemesis.holding(*kind, node).is_some());
+        let has_bad_disk =
+            self.nemesis.holding(FaultKind::DiskError, node).is_some() && self.had_disk_error(node);
+        if is_held || has_bad_disk || self.is_abandoned(node) {
+            return Ok(());
+        }
+        let Some(since) = self.nodes[node].down_since.take() else { return Ok(()) };
+        self.events.down(node, since, self.now());
+        self.start_node(node)?;
+        if self.nemesis.holding(FaultKind::Pause, node).is_some() {
+            self.pause_node(node);
+        }
+        Ok(())
+    }
+
+    /// Returns the number of requests that it interrupts.
+    pub(super) fn kill_node(&mut self, node: usize) -> Step<u64> {
+        let now = self.now();
+        self.nodes[node].down_since.get_or_insert(now);
+        self.stop_node(node)?;
+        self.disconnect(node, "no reply before the node was killed")
+    }
+
+    fn pause_node(&mut self, node: usize) {
+        match self.servers.get_mut(node) {
+            Some(server) => server.pause(),
+            None => self.nodes[node].pause(),
+        }
+    }
+
+    fn resume_node(&mut self, node: usize) {
+        self.nodes[node].last_input = self.now();
+        match self.servers.get_mut(node) {
+            Some(server) => server.resume(),
+            None => self.nodes[node].resume(),
+        }
     }
 }

@@ -1,6 +1,7 @@
-//! The fuzz entry point for the lines that a node of `synod test` prints.
+//! The fuzz entry points for the lines and the packets that a node of `synod test` sends.
 
 use serde::de::IgnoredAny;
+use synod_rig::host::Frame;
 
 use crate::message;
 
@@ -11,5 +12,12 @@ pub fn line(bytes: &[u8]) {
         assert!(serde_json::from_str::<IgnoredAny>(&line).is_ok(), "only JSON is accepted");
         assert!(serde_json::from_str::<IgnoredAny>(parsed.body).is_ok(), "the body is one value");
         message::label(parsed.body);
+    }
+}
+
+/// A packet's data is the end of its frame.
+pub fn frame(bytes: &[u8]) {
+    if let Some(Frame::Packet(packet)) = Frame::parse(bytes) {
+        assert!(bytes.ends_with(packet.payload), "the data is the end of the frame");
     }
 }

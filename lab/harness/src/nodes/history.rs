@@ -19,8 +19,8 @@ pub(super) const HISTORY_BYTES_MAX: usize = 256 << 20;
 pub(super) enum Completion {
     /// It succeeded, with this value for the history.
     Ok(Value),
-    /// A compare-and-set found another value. That is a proper answer, but nothing happened.
-    Mismatch(String),
+    /// A compare-and-set found another value. If that is to be judged, it has the `refusal` for the history.
+    Mismatch(String, Option<&'static str>),
     /// It definitely did not happen.
     Failed(String),
     /// It may have happened, or may happen later.
@@ -84,19 +84,24 @@ impl History {
         };
         let (kind, count, value, error) = match completion {
             Completion::Ok(value) => ("ok", &mut tally.ok, value, ""),
-            Completion::Mismatch(error) => ("fail", &mut tally.mismatched, &request.value, &**error),
+            Completion::Mismatch(error, _) => ("fail", &mut tally.mismatched, &request.value, &**error),
             Completion::Failed(error) => ("fail", &mut tally.failed, &request.value, &**error),
             Completion::Unknown(error) => ("info", &mut tally.unknown, &request.value, &**error),
         };
         *count += 1;
-        if matches!(completion, Completion::Ok(_) | Completion::Mismatch(_)) {
+        if matches!(completion, Completion::Ok(_) | Completion::Mismatch(..)) {
             tally.latencies.record(now.saturating_sub(sent));
             self.succeeded += u64::from(request.function.is_some());
         }
         if !error.is_empty() {
             tally.last_error = format!("{process} got {error}");
         }
-        self.write(process, kind, request, value, error, now)
+        let mut fields =
+            if error.is_empty() { String::new() } else { format!(r#","error":{}"#, json!(error)) };
+        if let Completion::Mismatch(_, Some(refusal)) = completion {
+            fields += &format!(r#","refusal":"{refusal}""#);
+        }
+        self.write(process, kind, request, value, &fields, now)
     }
 
     fn write(
@@ -105,16 +110,15 @@ impl History {
         kind: &str,
         request: &Request,
         value: &Value,
-        error: &str,
+        fields: &str,
         now: Duration,
     ) -> anyhow::Result<()> {
         let Some(function) = request.function else { return Ok(()) };
         let (index, time) = (self.lines, now.as_nanos());
         let key = request.key.map(|key| format!(r#","key":{key}"#)).unwrap_or_default();
         let mark = if request.is_final && request.kind == "read" { r#","final?":true"# } else { "" };
-        let error = if error.is_empty() { String::new() } else { format!(r#","error":{}"#, json!(error)) };
         let line = format!(
-            r#"{{"index":{index},"time":{time},"process":"{process}","type":"{kind}","f":"{function}"{key},"value":{value}{mark}{error}}}"#
+            r#"{{"index":{index},"time":{time},"process":"{process}","type":"{kind}","f":"{function}"{key},"value":{value}{mark}{fields}}}"#
         );
         self.lines += 1;
         self.bytes += line.len() + 1;

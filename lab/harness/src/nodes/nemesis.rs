@@ -6,6 +6,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use synod_core::Rng;
+use synod_rig::disk::Loss;
 
 use super::network::Envelope;
 use crate::outcome::{InjectedFault, counted};
@@ -29,17 +30,28 @@ pub(super) struct Started {
     pub(super) rng: Rng,
     /// Messages that it dropped, delayed, duplicated or reordered.
     pub(super) messages: u64,
-    /// Requests that a kill interrupted.
+    /// Requests that a kill interrupted, or that a server got while it was paused.
     pub(super) requests: u64,
+    /// Calls to a disk that it delayed or failed.
+    pub(super) disk_calls: u64,
+    pub(super) loss: Loss,
     pub(super) report: InjectedFault,
+}
+
+/// A fault that waits for the moment that its aim names.
+pub(super) struct Armed {
+    pub(super) fault: Fault,
+    /// When it stops waiting.
+    pub(super) latest: Duration,
+    /// The started `leader` fault that it moves to the next leader.
+    pub(super) continues: Option<usize>,
 }
 
 #[derive(Default)]
 pub(super) struct Nemesis {
     /// The remaining schedule, on the clock of the run.
     pub(super) planned: VecDeque<(Duration, Fault)>,
-    /// Faults that wait for an acknowledgement, each with the time at which it starts without one.
-    pub(super) armed: Vec<(Duration, Fault)>,
+    pub(super) armed: Vec<Armed>,
     pub(super) started: Vec<Started>,
     /// Positions in `started`.
     pub(super) active: Vec<usize>,
@@ -126,15 +138,31 @@ impl Nemesis {
         }
     }
 
-    /// What the faults did, in a run that ended at `end`.
-    pub(super) fn reports(&self, end: Duration) -> Vec<InjectedFault> {
+    /// What the faults did, in a run that ended at `end`. `unit` is what nodes send: "message" or "packet".
+    pub(super) fn reports(&self, end: Duration, unit: &str) -> Vec<InjectedFault> {
         let report = |fault: &Started| {
-            let messages = counted(fault.messages, "message");
+            let messages = counted(fault.messages, unit);
+            let (writes, names) =
+                (counted(fault.loss.writes, "unsynced write"), counted(fault.loss.names, "directory change"));
             let effect = match fault.kind {
                 FaultKind::Kill if !fault.targets.is_empty() => Some(format!(
                     "erased its memory, interrupted {}, dropped {messages}",
                     counted(fault.requests, "request")
                 )),
+                FaultKind::Power if !fault.targets.is_empty() => Some(format!(
+                    "lost {writes} and {names}, interrupted {}",
+                    counted(fault.requests, "request")
+                )),
+                FaultKind::SlowDisk if fault.disk_calls > 0 => {
+                    Some(format!("delayed {}", counted(fault.disk_calls, "sync")))
+                }
+                FaultKind::DiskError if fault.disk_calls > 0 => Some(format!(
+                    "failed {}; the reboot lost {writes} and {names}",
+                    counted(fault.disk_calls, "call")
+                )),
+                FaultKind::Pause if fault.requests > 0 => {
+                    Some(format!("delayed {messages} and {}", counted(fault.requests, "request")))
+                }
                 _ if fault.messages == 0 => None,
                 FaultKind::Pause => Some(format!("delayed {messages}")),
                 FaultKind::Duplicate => Some(format!("duplicated {messages}")),

@@ -1,74 +1,24 @@
-//! One node: its process, its three non-blocking pipes, and its log file.
+//! One node: its process, its three non-blocking pipes, and its files. With `--server`, the process is the client.
 
 use std::collections::VecDeque;
-use std::fs::{self, File};
-use std::io::{self, BufRead, ErrorKind, Read, Write};
+use std::fs;
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use mio::unix::pipe::{Receiver, Sender};
-use mio::{Interest, Registry, Token};
+use mio::unix::pipe::Sender;
+use mio::{Interest, Registry};
+use synod_rig::Signal;
+use synod_rig::disk::{Activity, Disk};
 
-use super::program::Program;
-use crate::events::excerpt;
+use super::address::Channel;
+use super::output::{Lines, Log, READ_BYTES};
 
 /// The longest line that a node of `synod test` may print.
 pub(super) const LINE_BYTES_MAX: usize = 8 << 20;
-
-/// How much of a node's standard error `synod test` keeps in its log file.
-pub(super) const LOG_BYTES_MAX: u64 = 64 << 20;
-
-/// How many of a node's last log lines a verdict quotes.
-const TAIL_LINES: usize = 20;
-
-/// One read takes a full pipe.
-const READ_BYTES: usize = 64 << 10;
-
-/// The lines of an output pipe.
-struct Lines {
-    pipe: Receiver,
-    /// Events are edge-triggered, so this stays set until a read has emptied the pipe.
-    readable: bool,
-    buffer: Vec<u8>,
-    start: usize,
-    /// There is no newline between `start` and here.
-    scanned: usize,
-}
-
-impl Lines {
-    fn new(mut pipe: Receiver, registry: &Registry, token: Token) -> io::Result<Lines> {
-        pipe.set_nonblocking(true)?;
-        registry.register(&mut pipe, token, Interest::READABLE)?;
-        Ok(Lines { pipe, readable: true, buffer: Vec::new(), start: 0, scanned: 0 })
-    }
-
-    /// Reads once, so that a node that never stops printing cannot starve the others. Returns the new bytes.
-    fn fill(&mut self) -> &[u8] {
-        if !self.readable {
-            return &[];
-        }
-        self.buffer.drain(..self.start);
-        self.scanned -= std::mem::take(&mut self.start);
-        let old = self.buffer.len();
-        // It keeps what it has read when the pipe runs empty.
-        _ = (&self.pipe).take(READ_BYTES as u64).read_to_end(&mut self.buffer);
-        self.readable = self.buffer.len() - old == READ_BYTES;
-        &self.buffer[old..]
-    }
-
-    /// The next line. One that exceeds `limit` is returned without waiting for its end.
-    fn next(&mut self, limit: usize) -> Option<&[u8]> {
-        self.scanned += (&self.buffer[self.scanned..]).skip_until(b'\n').unwrap_or(0);
-        let line = &self.buffer[self.start..self.scanned];
-        (line.ends_with(b"\n") || line.len() > limit).then(|| {
-            self.start = self.scanned;
-            line
-        })
-    }
-}
 
 struct Process {
     group: synod_rig::Process,
@@ -82,6 +32,8 @@ struct Process {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     Down,
+    /// Its server runs, but its client does not yet.
+    Booting,
     /// It has been sent `init`.
     Starting,
     /// It has answered `init`, and may still need the workload's setup.
@@ -110,22 +62,22 @@ pub(super) struct Node {
     pub(super) unanswered: Option<(Duration, String)>,
     /// How many of its messages to clients answered no pending request, and the last of them.
     pub(super) strays: (u64, String),
-    pub(super) log_bytes: u64,
-    pub(super) log_lines: u64,
-    pub(super) log_tail: VecDeque<String>,
-    log: File,
-    directory: PathBuf,
+    pub(super) down_since: Option<Duration>,
+    pub(super) log: Log,
+    pub(super) directory: PathBuf,
+    /// Only a run with disk faults has one.
+    pub(super) disk: Option<Disk>,
+    /// The calls that have been counted for the faults.
+    pub(super) disk_activity: Activity,
+    pub(super) errors_at_boot: u64,
     process: Option<Process>,
 }
 
 impl Node {
-    /// Creates the node's directory and log file within the directory of a run.
-    pub(super) fn create(name: &str, run: &Path) -> anyhow::Result<Node> {
-        let (directory, logs) = (std::path::absolute(run.join("data").join(name))?, run.join("node-logs"));
-        let log = fs::create_dir_all(&directory)
-            .and_then(|()| fs::create_dir_all(&logs))
-            .and_then(|()| File::create(logs.join(format!("{name}.log"))))
-            .with_context(|| format!("cannot create the files of {name} in {}", run.display()))?;
+    /// Creates the node's directory within the directory of a run.
+    pub(super) fn create(name: &str, log: Log, run: &Path) -> anyhow::Result<Node> {
+        let directory = std::path::absolute(run.join("data").join(name))?;
+        fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
         Ok(Node {
             name: name.to_owned(),
             stage: Stage::Down,
@@ -141,36 +93,34 @@ impl Node {
             activity: 0,
             unanswered: None,
             strays: (0, String::new()),
-            log_bytes: 0,
-            log_lines: 0,
-            log_tail: VecDeque::new(),
+            down_since: None,
             log,
             directory,
+            disk: None,
+            disk_activity: Activity::default(),
+            errors_at_boot: 0,
             process: None,
         })
     }
 
-    /// Starts the process. Its pipes get the tokens `3 * number` and the next two.
     pub(super) fn start(
         &mut self,
-        program: &Program,
+        mut command: Command,
+        disk: Option<&Disk>,
         registry: &Registry,
         number: usize,
     ) -> anyhow::Result<()> {
-        let mut command = Command::new(&program.path);
-        command.args(&program.arguments).current_dir(&self.directory);
-        command.env("PWD", &self.directory).env("SYNOD_DATA_DIR", &self.directory);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut group =
-            synod_rig::Process::spawn(&mut command).map_err(|error| cannot_start(&program.path, &error))?;
+        let mut group = spawn(&mut command, disk)
+            .map_err(|error| cannot_start(command.get_program().as_ref(), &error))?;
         let child = &mut group.child;
         let pipes = child.stdin.take().zip(child.stdout.take()).zip(child.stderr.take());
         let ((stdin, stdout), stderr) = pipes.context("the node has no pipes")?;
         let mut stdin = Sender::from(stdin);
         stdin.set_nonblocking(true)?;
-        registry.register(&mut stdin, Token(3 * number), Interest::WRITABLE)?;
-        let stdout = Lines::new(stdout.into(), registry, Token(3 * number + 1))?;
-        let stderr = Lines::new(stderr.into(), registry, Token(3 * number + 2))?;
+        registry.register(&mut stdin, Channel::Stdin.token(number), Interest::WRITABLE)?;
+        let stdout = Lines::new(stdout.into(), registry, Channel::Stdout.token(number))?;
+        let stderr = Lines::new(stderr.into(), registry, Channel::Stderr.token(number))?;
         self.process = Some(Process { group, stdin, writable: true, stdout, stderr });
         (self.stage, self.held) = (Stage::Starting, Some(VecDeque::new()));
         Ok(())
@@ -178,7 +128,9 @@ impl Node {
 
     /// Kills the process. Its unread input and output are lost.
     pub(super) fn kill(&mut self) {
-        self.process = None;
+        if let Some(mut process) = self.process.take() {
+            process.group.signal_descendants(Signal::KILL);
+        }
         (self.stage, self.paused, self.was_killed, self.unanswered) = (Stage::Down, false, true, None);
         (self.backlog, self.held) = (VecDeque::new(), None);
     }
@@ -208,11 +160,11 @@ impl Node {
         }
     }
 
-    /// Notes that standard input (0), output (1) or error (2) is ready.
-    pub(super) fn wake(&mut self, pipe: usize) {
+    /// Notes that one of its pipes is ready.
+    pub(super) fn wake(&mut self, pipe: Channel) {
         match (&mut self.process, pipe) {
-            (Some(process), 0) => process.writable = true,
-            (Some(process), 1) => process.stdout.readable = true,
+            (Some(process), Channel::Stdin) => process.writable = true,
+            (Some(process), Channel::Stdout) => process.stdout.readable = true,
             (Some(process), _) => process.stderr.readable = true,
             (None, _) => {}
         }
@@ -256,50 +208,38 @@ impl Node {
 
     /// Output that lacks its newline so far.
     pub(super) fn partial_line(&self) -> &[u8] {
-        self.process.as_ref().map_or(&[], |it| &it.stdout.buffer[it.stdout.start..])
+        self.process.as_ref().map_or(&[], |it| it.stdout.partial())
     }
 
-    /// Copies standard error to the log file, and passes on its lines; one longer than `limit` even if it is incomplete.
-    pub(super) fn read_log(&mut self, limit: usize, mut each: impl FnMut(&str)) -> anyhow::Result<()> {
-        let Some(process) = &mut self.process else { return Ok(()) };
-        let new = process.stderr.fill();
-        if self.log_bytes < LOG_BYTES_MAX && !new.is_empty() {
-            let written = self.log.write_all(new);
-            written.with_context(|| format!("cannot write the log of {}", self.name))?;
-        }
-        self.log_bytes += new.len() as u64;
-        while let Some(line) = process.stderr.next(limit) {
-            let line = String::from_utf8_lossy(line.trim_ascii_end());
-            if self.log_tail.len() == TAIL_LINES {
-                self.log_tail.pop_front();
-            }
-            self.log_tail.push_back(excerpt(&line));
-            self.log_lines += 1;
-            each(&line);
-        }
-        Ok(())
+    pub(super) fn read_log(&mut self, limit: usize, each: impl FnMut(&str)) -> anyhow::Result<()> {
+        self.process.as_mut().map_or(Ok(()), |process| self.log.read(&mut process.stderr, limit, each))
     }
 
-    /// How long the process has been ready to run but had no CPU. Only Linux reports that.
-    pub(super) fn time_starved(&self) -> Duration {
-        let stat = self
-            .process
-            .as_ref()
-            .and_then(|it| fs::read_to_string(format!("/proc/{}/schedstat", it.group.child.id())).ok());
-        stat.and_then(|stat| stat.split(' ').nth(1)?.parse().ok())
-            .map_or(Duration::ZERO, Duration::from_nanos)
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.process.as_ref().map(|process| process.group.id())
     }
 
-    /// How the process has ended, if it has: "exited with status 1".
+    /// How the process has ended, if it has.
     pub(super) fn exit(&mut self) -> Option<String> {
-        let status = self.process.as_mut()?.group.child.try_wait().ok()??;
-        Some(match (status.code(), status.signal()) {
-            (Some(code), _) => format!("exited with status {code}"),
-            (None, signal) => match signal.and_then(signal_hook::low_level::signal_name) {
-                Some(name) => format!("was killed by {name}"),
-                None => format!("was killed by signal {}", signal.unwrap_or_default()),
-            },
-        })
+        self.process.as_mut()?.group.exit_status().map(describe_exit)
+    }
+}
+
+pub(super) fn spawn(command: &mut Command, disk: Option<&Disk>) -> io::Result<synod_rig::Process> {
+    match disk {
+        Some(disk) => disk.spawn(command),
+        None => synod_rig::Process::spawn(command),
+    }
+}
+
+/// "exited with status 1".
+pub(super) fn describe_exit(status: ExitStatus) -> String {
+    match (status.code(), status.signal()) {
+        (Some(code), _) => format!("exited with status {code}"),
+        (None, signal) => match signal.and_then(signal_hook::low_level::signal_name) {
+            Some(name) => format!("was killed by {name}"),
+            None => format!("was killed by signal {}", signal.unwrap_or_default()),
+        },
     }
 }
 

@@ -2,10 +2,15 @@
 
 use std::time::Duration;
 
+use serde_json::json;
+use synod_rig::disk::Disk;
+
 use super::history::HISTORY_BYTES_MAX;
 use super::node::{Node, Stage};
-use super::run::{Run, Step};
+use super::run::{Phase, Run, Step};
 use crate::events::Kind;
+use crate::outcome::Figure;
+use crate::workloads::FinalReaders;
 
 /// How often a final read is tried.
 const FINAL_ATTEMPTS: u32 = 3;
@@ -25,32 +30,86 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 /// How far the load may fall behind its rate and still catch up.
 const CATCH_UP: Duration = Duration::from_millis(50);
 
+/// How many rounds of requests may pass beyond the recovery time, as long as none of them fails.
+const SPARE_ROUNDS: usize = 30;
+
+/// Below this share of `--rate`, and above this share of time spent waiting for a CPU, a run gets a warning.
+const LOW_RATE: f64 = 0.8;
+const BUSY_SHARE: f64 = 0.25;
+
 impl Run<'_> {
-    /// Runs all phases. Returns why the final reads are incomplete, if they are.
+    /// Runs all phases. Returns why the run shows too little, if it does.
     pub(super) fn execute(&mut self) -> Step<Option<String>> {
         (0..self.nodes.len()).try_for_each(|node| self.start_node(node))?;
         self.settle()?;
-        self.load()?;
-        self.heal()?;
-        let healed = self.now();
-        self.events.mark(Kind::Note, None, healed, "the load and all faults end");
-        self.settle()?;
-        if !self.workload.has_final_reads() || self.history.operations == 0 {
-            self.exercise_restarted_nodes()?;
-            self.await_successes(healed)?;
-            return self.probe_unresponsive_nodes(healed).map(|()| None);
+        // The machines were set up long ago: installations rarely sync, and the kernel would have done it.
+        self.nodes.iter().filter_map(|node| node.disk.as_ref()).for_each(Disk::sync);
+        if self.program.workload.has_reads() {
+            self.recovery.expect_reads_and_writes();
         }
-        let recovered = self.now() + self.program.recovery_time;
-        while self.now() < recovered {
-            self.turn(recovered)?;
+        self.phase = Phase::Load;
+        let (start, waited) = (self.now(), self.cpu_wait.total());
+        self.load()?;
+        self.measure_load(self.now() - start, self.cpu_wait.total() - waited);
+        self.heal()?;
+        self.phase = Phase::Recovery;
+        self.recovery.load_ended = self.now();
+        self.events.mark(Kind::Note, None, self.now(), "the load and all faults end");
+        self.settle()?;
+        if self.history.operations == 0 {
+            return Ok(None);
+        }
+        let readers = self.program.workload.final_readers();
+        let deadline = self.timeout_clock() + self.program.recovery_time;
+        if readers == FinalReaders::None {
+            self.exercise_restarted_nodes()?;
+        }
+        self.await_recovery(deadline)?;
+        if readers != FinalReaders::All && self.servers.is_empty() {
+            self.probe_unresponsive_nodes(deadline)?;
+        }
+        let (unrecovered, warnings) = self.recovery.findings(&self.program.nodes);
+        self.warnings.extend(warnings);
+        if readers == FinalReaders::None {
+            return Ok(unrecovered);
+        }
+        let converged = self.timeout_clock() + self.program.recovery_time;
+        while !self.program.workload.is_linearizable_register() && self.timeout_clock() < converged {
+            self.turn(Duration::MAX)?;
         }
         self.events.mark(Kind::Note, None, self.now(), "the final reads start");
-        self.final_reads()
+        Ok(unrecovered.or(self.final_reads(readers)?))
+    }
+
+    /// Reports the rate that was reached and the waits for a CPU, since both distort the other figures.
+    fn measure_load(&mut self, duration: Duration, waited: Duration) {
+        let (sent, wanted) = (self.history.operations as f64, self.program.rate);
+        let rate = sent / duration.as_secs_f64();
+        let busy = waited.div_duration_f64(duration).min(1.0);
+        let waits = format!("threads waited for a CPU {:.0} % of the time", busy * 100.0);
+        // The intervals between requests are random, so a short run may fall short by chance.
+        if sent + 2.0 * sent.sqrt() < LOW_RATE * wanted * duration.as_secs_f64() {
+            self.warnings.push(format!(
+                "the clients reached {rate:.1} requests a second instead of --rate {wanted}, because nodes were slow or down; \
+                 figures per operation are too high. More clients (--concurrency) may help"
+            ));
+        }
+        if busy > BUSY_SHARE {
+            self.warnings.push(format!(
+                "the machine was busy: {waits}; timeouts were extended by that, and latencies are too high"
+            ));
+        }
+        let lines = vec![format!("{rate:.1} requests a second; {waits}")];
+        self.load_figure =
+            Some(Figure { name: "load", lines, json: json!({"per_second": rate, "cpu_wait": busy}) });
     }
 
     /// Waits until all nodes are ready and no request is in flight. Timeouts bound the wait.
     fn settle(&mut self) -> Step {
-        while !self.clients.are_idle() || self.nodes.iter().any(|node| node.stage != Stage::Ready) {
+        while !self.clients.are_idle()
+            || (0..self.nodes.len())
+                .any(|node| self.nodes[node].stage != Stage::Ready && !self.is_abandoned(node))
+        {
             self.turn(Duration::MAX)?;
         }
         Ok(())
@@ -110,12 +169,15 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// If faults have kept a type of request from ever succeeding, it gets the recovery time to do so.
-    fn await_successes(&mut self, healed: Duration) -> Step {
-        let end = healed + self.program.recovery_time;
-        let lacks_success =
-            |run: &Self| run.history.tallies.values().any(|tally| tally.ok + tally.mismatched == 0);
-        while !self.trial.schedule.0.is_empty() && self.now() < end && lacks_success(self) {
+    /// Sends requests until all that failed under faults, or has never succeeded, works.
+    fn await_recovery(&mut self, deadline: Duration) -> Step {
+        for round in 0.. {
+            let lacks_success = self.history.tallies.values().any(|tally| tally.ok == 0);
+            let is_late =
+                self.timeout_clock() >= deadline && (self.recovery.has_failures() || round >= SPARE_ROUNDS);
+            if is_late || !(lacks_success || self.recovery.is_open()) {
+                break;
+            }
             let next = self.now() + ROUND_INTERVAL;
             self.send_round(|_| true)?;
             while self.now() < next {
@@ -132,14 +194,14 @@ impl Run<'_> {
     }
 
     /// A timeout under faults is normal. A node whose last request timed out now gets more, to show that it is alive.
-    fn probe_unresponsive_nodes(&mut self, healed: Duration) -> Step {
-        let (start, end) = (self.now(), healed + self.program.recovery_time);
+    fn probe_unresponsive_nodes(&mut self, deadline: Duration) -> Step {
+        let start = self.now();
         loop {
             self.send_round(|node| node.unanswered.is_some())?;
-            if self.now() >= end || self.nodes.iter().all(|node| node.unanswered.is_none()) {
+            if self.timeout_clock() >= deadline || self.nodes.iter().all(|node| node.unanswered.is_none()) {
                 break;
             }
-            self.turn(end)?;
+            self.turn(Duration::MAX)?;
         }
         let unresponsive = || (0..self.nodes.len()).filter(|&node| self.nodes[node].unanswered.is_some());
         if let Some(silent) = unresponsive().find(|&node| self.nodes[node].last_output < start) {
@@ -156,24 +218,30 @@ impl Run<'_> {
     }
 
     /// Each node's own client makes the final reads.
-    fn final_reads(&mut self) -> Step<Option<String>> {
-        let end = self.now() + FINAL_READS_TIME_MAX;
+    fn final_reads(&mut self, readers: FinalReaders) -> Step<Option<String>> {
+        let end = self.timeout_clock() + FINAL_READS_TIME_MAX;
         // For each node that is not done: its failures, and when to try again.
-        let mut open: Vec<(usize, u32, Option<Duration>)> =
-            (0..self.nodes.len()).map(|node| (node, 0, None)).collect();
+        let mut open: Vec<(usize, u32, Option<Duration>)> = (0..self.nodes.len())
+            .filter(|&node| readers == FinalReaders::All || self.recovery.serves(node))
+            .map(|node| (node, 0, None))
+            .collect();
+        let asked = open.len();
         let mut given_up = Vec::new();
         while !open.is_empty() {
             let now = self.now();
-            if now > end {
+            if self.timeout_clock() > end {
                 return Ok(Some(format!(
                     "the final reads did not end within {} s",
                     FINAL_READS_TIME_MAX.as_secs()
                 )));
             }
             for (node, mut failures, mut retry) in std::mem::take(&mut open) {
+                if self.is_abandoned(node) {
+                    continue;
+                }
                 let client = &mut self.clients.all[node];
                 match (&client.failed, retry) {
-                    _ if client.pending.is_some() => {}
+                    _ if client.pending.is_some() || self.nodes[node].stage != Stage::Ready => {}
                     (Some((_, error)), None) if failures + 1 == FINAL_ATTEMPTS => {
                         given_up.push((node, error.clone()));
                         continue;
@@ -182,6 +250,9 @@ impl Run<'_> {
                     (Some(_), Some(time)) if now < time => {}
                     _ => {
                         let again = client.failed.take().map(|(request, _)| request);
+                        if again.is_none() {
+                            failures = 0;
+                        }
                         let Some(request) = again.or_else(|| self.workload.final_read(node)) else {
                             continue;
                         };
@@ -193,8 +264,15 @@ impl Run<'_> {
             }
             self.turn(Duration::MAX)?;
         }
-        let hanging =
-            given_up.iter().map(|(node, _)| *node).filter(|&node| self.nodes[node].unanswered.is_some());
+        if readers == FinalReaders::Any && given_up.len() < asked {
+            return Ok(None);
+        }
+        // Elsewhere a node may be waiting for a leader, or the silence may be that of a server's client.
+        let must_answer = readers == FinalReaders::All && self.servers.is_empty();
+        let hanging = given_up
+            .iter()
+            .map(|(node, _)| *node)
+            .filter(|&node| must_answer && self.nodes[node].unanswered.is_some());
         if let Some(node) = hanging.min_by_key(|&node| self.nodes[node].last_output) {
             return Err(self.hangs(node));
         }

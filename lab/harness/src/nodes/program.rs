@@ -8,14 +8,22 @@ use anyhow::{Context, bail, ensure};
 
 use super::address::{CLIENTS_ROW, SERVICES};
 use super::args::Args;
+use super::server_file::{SERVERS_MAX, ServerFile};
 use crate::args::{Common, Concurrency, NODES_MAX};
 use crate::message;
+use crate::schedule::FaultKind;
 use crate::workloads::{self, Name};
 
 /// A program under test, with the flags resolved.
 pub(crate) struct Program {
     pub(super) args: Args,
+    /// The executable of `--bin`; empty with a server.
     pub(super) path: PathBuf,
+    pub(super) server: Option<ServerFile>,
+    /// Why the servers cannot have namespaces.
+    pub(super) without_namespaces: Option<String>,
+    /// The faults of `--nemesis all`.
+    pub(super) fault_kinds: Vec<FaultKind>,
     pub(super) arguments: Vec<OsString>,
     pub(super) nodes: Vec<String>,
     pub(super) workload: workloads::Options,
@@ -27,17 +35,31 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    pub(crate) fn new(
+    /// Resolves the flags. The faults are left to the caller, which tries what the system allows.
+    pub(super) fn resolve(
         common: &Common,
         args: &Args,
         workload: Option<&str>,
         arguments: &[String],
     ) -> anyhow::Result<Program> {
-        let bin = args
-            .bin
-            .as_deref()
-            .context("name the program to test, for example: synod test -w echo --bin ./node, or synod test --cluster etcd")?;
-        let nodes = node_names(common, args)?;
+        ensure!(
+            args.bin.is_some() || args.server.is_some(),
+            "name the program to test, for example: synod test -w echo --bin ./node, synod test --server FILE, or synod test --cluster etcd"
+        );
+        let server = args.server.as_deref().map(ServerFile::read).transpose()?;
+        let nodes = node_names(common, args, server.as_ref())?;
+        if let Some(server) = &server {
+            ensure!(nodes.len() <= SERVERS_MAX, "too many nodes; the limit with --server is {SERVERS_MAX}");
+            let uses_arguments = |script: &String| {
+                ["$@", "$*", "$1", "${@", "${*", "${1"].iter().any(|it| script.contains(it))
+            };
+            ensure!(
+                arguments.is_empty() || uses_arguments(&server.start) || uses_arguments(&server.client),
+                "nothing takes the arguments `{}`; add \"$@\" to start in the file of --server",
+                arguments.join(" ")
+            );
+        }
+        let workload = workload.or_else(|| server.as_ref()?.workload.as_deref());
         let workload = workloads::Options {
             name: workload.map_or(Ok(Name::LinKv), Name::parse)?,
             topology: args.topology,
@@ -48,12 +70,13 @@ impl Program {
         };
         workload.validate()?;
         let timeout = match workload.name {
+            _ if server.is_some() => Duration::from_secs(3) + args.latency.unwrap_or_default() * 10,
             Name::LinKv => (args.latency.unwrap_or_default() * 10).max(Duration::from_secs(1)),
             _ => Duration::from_secs(5),
         };
         // Nodes that start together share the CPU.
         let is_parallel = common.shrink || common.seeds.or(common.repeat).is_some_and(|runs| runs > 1);
-        let start_seconds = nodes.len().max(if is_parallel { 40 } else { 10 }) as u64;
+        let start_seconds = nodes.len().max(if is_parallel || server.is_some() { 40 } else { 10 }) as u64;
         // Web pages turn `--` into a dash. Maelstrom passes such a word on as well, silently.
         if let Some(word) = arguments.iter().find(|word| word.starts_with(['–', '—'])) {
             eprintln!(
@@ -66,14 +89,17 @@ impl Program {
             _ => word.into(),
         };
         Ok(Program {
-            path: locate(bin)?,
+            path: args.bin.as_deref().map(locate).transpose()?.unwrap_or_default(),
+            without_namespaces: None,
+            fault_kinds: Vec::new(),
             arguments: arguments.iter().map(argument).collect(),
             clients: common.concurrency.unwrap_or(Concurrency::PerNode(1)).clients(nodes.len())?,
-            rate: common.rate.unwrap_or(5.0),
+            rate: common.rate.unwrap_or(if server.is_some() { 50.0 } else { 5.0 }),
             timeout: args.timeout.unwrap_or(timeout),
             init_timeout: args.init_timeout.unwrap_or(Duration::from_secs(start_seconds)),
             recovery_time: args.recovery_time.unwrap_or(Duration::from_secs(10)),
             args: args.clone(),
+            server,
             nodes,
             workload,
         })
@@ -94,12 +120,18 @@ fn locate(bin: &Path) -> anyhow::Result<PathBuf> {
     }
 }
 
-fn node_names(common: &Common, args: &Args) -> anyhow::Result<Vec<String>> {
+fn node_names(common: &Common, args: &Args, server: Option<&ServerFile>) -> anyhow::Result<Vec<String>> {
     if let Some(count) = common.node_count {
-        return Ok((0..count).map(|number| format!("n{number}")).collect());
+        // Only Maelstrom counts from 0.
+        return Ok((usize::from(server.is_some())..)
+            .take(count)
+            .map(|number| format!("n{number}"))
+            .collect());
     }
     if args.nodes.is_empty() && args.nodes_file.is_none() {
-        return Ok((1..=5).map(|number| format!("n{number}")).collect());
+        return Ok((1..=server.map_or(5, |server| server.nodes.unwrap_or(3)))
+            .map(|number| format!("n{number}"))
+            .collect());
     }
     let file = match &args.nodes_file {
         Some(file) => {

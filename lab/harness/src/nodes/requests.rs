@@ -12,6 +12,7 @@ use super::node::Stage;
 use super::run::{Run, Step};
 use crate::events::{Kind, excerpt};
 use crate::message::Object;
+use crate::schedule::{Aim, FaultKind};
 use crate::workloads::{Reply, Request};
 
 /// The error codes that promise that the request had no effect.
@@ -49,12 +50,23 @@ impl Run<'_> {
     /// Lets an idle client send a request.
     pub(super) fn request(&mut self, at: usize, mut request: Request) -> Step {
         let (now, process) = (self.now(), self.process(at));
+        let clock = self.timeout_clock();
         let client = &mut self.clients.all[at];
+        if let Some(pause) =
+            self.nemesis.holding(FaultKind::Pause, client.node).filter(|_| !self.servers.is_empty())
+        {
+            self.nemesis.started[pause].requests += 1;
+        }
         let is_ready = self.nodes[client.node].stage == Stage::Ready;
         if is_ready {
             self.history.invoke(&process, &request, now)?;
         }
-        let timeout = if is_ready { self.program.timeout } else { self.program.init_timeout };
+        let timeout = match self.program.server {
+            _ if is_ready => self.program.timeout,
+            // A client that hangs on a connection gets a second try.
+            Some(_) => self.program.init_timeout / 2,
+            None => self.program.init_timeout,
+        };
         client.last_msg_id += 1;
         let body = request
             .body
@@ -63,7 +75,7 @@ impl Run<'_> {
         let body = body.map(|_| request.body.to_string());
         let (from, to, value) =
             (Address::Client(client.number), Address::Node(client.node), request.value.clone());
-        client.pending = Some(Pending { request, sent: now, deadline: now + timeout });
+        client.pending = Some(Pending { request, sent: now, deadline: clock + timeout });
         match body {
             Some(body) => self.send(from, from, to, &body),
             None => self.complete(at, Completion::Ok(value)),
@@ -94,7 +106,8 @@ impl Run<'_> {
         }
         let acknowledges = is_update && matches!(completion, Completion::Ok(_));
         self.complete(at, completion)?;
-        if acknowledges { self.acknowledged(sender) } else { Ok(()) }
+        // What the node printed after this reply has not been routed yet.
+        if acknowledges { self.strike(&Aim::Ack, sender, |_| true) } else { Ok(()) }
     }
 
     /// A message that no client waits for. A late reply is normal, and shows that the node is alive.
@@ -126,15 +139,26 @@ impl Run<'_> {
         };
         let (asked, kind) = (request.kind, body.text("type").unwrap_or_default());
         if kind == "error" {
-            let code = body
-                .get("code")
-                .ok_or(format!("answered {asked} with an error that has no integer \"code\""))?;
+            // Go's library leaves out the code 0, a timeout.
+            let code = match body.raw("code") {
+                None | Some("null") => 0,
+                Some(_) => body
+                    .get("code")
+                    .ok_or(format!("answered {asked} with an error whose \"code\" is not an integer"))?,
+            };
             let text = body.text("text").map(|text| format!(" ({})", excerpt(&text))).unwrap_or_default();
             let error = format!("error {code}{text}");
             return Ok(match (asked, code) {
                 // For a register this is a result: it was never written.
                 ("read", 20) if request.key.is_some() => Completion::Ok(Value::Null),
-                ("cas", 20 | 22) => Completion::Mismatch(error),
+                ("cas", 20 | 22) => {
+                    // Only linearizability says what a failed comparison may see.
+                    let is_judged = self.program.workload.is_linearizable_register();
+                    Completion::Mismatch(
+                        error,
+                        is_judged.then_some(if code == 20 { "absent" } else { "mismatch" }),
+                    )
+                }
                 _ if DEFINITE_ERRORS.contains(&code) => Completion::Failed(error),
                 _ => Completion::Unknown(error),
             });
@@ -145,7 +169,8 @@ impl Run<'_> {
         if self.nodes[client.node].stage != Stage::Ready {
             return Ok(Completion::Ok(Value::Null));
         }
-        let result = self.workload.result(at, request, &Reply { body, sent: *sent, received: now });
+        let process = &self.process(at);
+        let result = self.workload.result(at, request, &Reply { body, process, sent: *sent, received: now });
         result.map(Completion::Ok).map_err(|expected| format!("answered {asked} without {expected}"))
     }
 
@@ -153,14 +178,14 @@ impl Run<'_> {
     fn advance_startup(&mut self, node: usize, completion: &Completion) -> Step {
         let Some(pending) = self.clients.all[node].pending.take() else { return Ok(()) };
         if let Completion::Failed(error) | Completion::Unknown(error) = completion {
-            return Err(self.misbehaved(
-                node,
-                "protocol",
-                &format!("answered {} with {error}", pending.request.kind),
-            ));
+            let what = format!("answered {} with {error}", pending.request.kind);
+            return match self.program.server {
+                Some(_) => self.restart_client(node, &what),
+                None => Err(self.misbehaved(node, "protocol", &what)),
+            };
         }
         // Many nodes that start at once slow each other down, so each success extends the wait for the others.
-        let deadline = self.now() + self.program.init_timeout;
+        let deadline = self.timeout_clock() + self.program.init_timeout;
         for (client, other) in self.clients.all.iter_mut().zip(&self.nodes) {
             if let Some(pending) = client
                 .pending
@@ -185,10 +210,13 @@ impl Run<'_> {
         let (now, process) = (self.now(), self.process(at));
         let Some(Pending { request, sent, .. }) = self.clients.all[at].pending.take() else { return Ok(()) };
         self.history.complete(&process, &request, &completion, sent, now)?;
+        if !request.is_final && !request.body.is_null() {
+            self.recovery.record(self.clients.all[at].node, &request, &completion, sent);
+        }
         let key = request.key.map(|key| format!(" key {key}")).unwrap_or_default();
         let text = match &completion {
             Completion::Ok(value) => format!("ok {value}"),
-            Completion::Mismatch(error) | Completion::Failed(error) => {
+            Completion::Mismatch(error, _) | Completion::Failed(error) => {
                 format!("{} failed: {error}", request.value)
             }
             Completion::Unknown(error) => format!("{} unknown: {error}", request.value),
@@ -213,17 +241,18 @@ impl Run<'_> {
     }
 
     /// Ends the requests to a node that was killed, and returns their number.
-    pub(super) fn disconnect(&mut self, node: usize) -> Step<u64> {
-        self.clients.all[node].pending = None;
-        self.clients.rename(node);
+    pub(super) fn disconnect(&mut self, node: usize, reason: &str) -> Step<u64> {
+        self.clients.all[node].pending.take_if(|pending| !pending.request.is_final);
         let mut interrupted = 0;
         for at in (node..self.clients.all.len()).step_by(self.nodes.len()) {
             interrupted += u64::from(self.clients.all[at].pending.is_some());
-            self.complete(at, Completion::Unknown("no reply before the node was killed".into()))?;
+            self.complete(at, Completion::Unknown(reason.into()))?;
         }
+        self.clients.rename(node);
         Ok(interrupted)
     }
 
+    /// `now` is on the clock of timeouts.
     pub(super) fn expire_requests(&mut self, now: Duration) -> Step {
         for at in 0..self.clients.all.len() {
             let client = &mut self.clients.all[at];
@@ -239,10 +268,11 @@ impl Run<'_> {
             if pending.deadline > now {
                 continue;
             }
-            // A busy machine is no fault of a node that is starting.
-            if node.stage == Stage::Starting
-                && now < pending.sent + self.program.init_timeout + node.time_starved()
+            if self.program.server.is_some()
+                && (node.stage != Stage::Ready || node.last_output < pending.sent)
             {
+                let what = format!("did not answer {} in time", pending.request.kind);
+                self.restart_client(number, &what)?;
                 continue;
             }
             node.unanswered.get_or_insert_with(|| (pending.sent, excerpt(&pending.request.body.to_string())));

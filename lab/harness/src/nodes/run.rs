@@ -6,20 +6,26 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow};
 use mio::{Events, Poll};
 use synod_core::Rng;
-use synod_rig::interrupted;
+use synod_rig::disk::Disk;
+use synod_rig::{CpuWait, interrupted};
 
-use super::address::{Address, CLIENTS_ROW, SERVICES};
+use super::address::{Address, CLIENTS_ROW, Channel, SERVICES};
 use super::clients::Clients;
 use super::history::History;
+use super::leaders::Leaders;
 use super::nemesis::Nemesis;
 use super::network::{Envelope, Network};
 use super::node::{LINE_BYTES_MAX, Node, Stage};
+use super::output::Log;
 use super::program::Program;
+use super::recovery::Recovery;
+use super::server::Server;
 use super::services::{STORED_BYTES_MAX, Services};
+use super::switch::Switch;
 use crate::events::{EventLog, Kind, excerpt};
 use crate::message::{self, Message};
-use crate::outcome::Verdict;
-use crate::schedule::FaultKind;
+use crate::outcome::{Figure, Verdict};
+use crate::schedule::{Aim, FaultKind};
 use crate::subject::Trial;
 use crate::workloads::Workload;
 
@@ -48,11 +54,22 @@ impl From<anyhow::Error> for Stop {
 
 pub(super) type Step<T = ()> = Result<T, Stop>;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    Startup,
+    Load,
+    Recovery,
+}
+
 pub(super) struct Run<'a> {
     pub(super) program: &'a Program,
     pub(super) trial: &'a Trial,
     /// The row of a node on the page is its position here.
     pub(super) nodes: Vec<Node>,
+    /// One for each node, or none.
+    pub(super) servers: Vec<Server>,
+    pub(super) server_failure: Option<Verdict>,
+    pub(super) switch: Switch,
     pub(super) network: Network,
     pub(super) clients: Clients,
     pub(super) workload: Box<dyn Workload>,
@@ -61,9 +78,16 @@ pub(super) struct Run<'a> {
     pub(super) events: EventLog,
     pub(super) warnings: Vec<String>,
     pub(super) rng: Rng,
+    pub(super) phase: Phase,
+    pub(super) leaders: Leaders,
+    pub(super) recovery: Recovery,
+    pub(super) cpu_wait: CpuWait,
+    pub(super) load_figure: Option<Figure>,
+    pub(super) poll: Poll,
+    /// Only then is it worth looking into every message.
+    awaits_leaders: bool,
     services: Services,
     start: Instant,
-    poll: Poll,
     ready: Events,
     next_tick: Duration,
     next_second: Duration,
@@ -76,14 +100,28 @@ impl<'a> Run<'a> {
         for name in program.nodes.iter().map(String::as_str).chain([CLIENTS_ROW]) {
             events.row(name);
         }
+        let (directory, faults) = (&trial.directory, &trial.schedule.0);
+        let (mut nodes, mut servers) = (Vec::new(), Vec::new());
+        for name in &program.nodes {
+            let mut log = name.clone();
+            if program.server.is_some() {
+                servers.push(Server::create(name, directory)?);
+                log += ".client";
+            }
+            let mut node = Node::create(name, Log::create(&log, directory)?, directory)?;
+            if faults.iter().any(|fault| fault.kind.is_of_disk()) {
+                node.disk = Some(Disk::new(&node.directory).context("cannot prepare disk faults")?);
+            }
+            nodes.push(node);
+        }
+        let poll = Poll::new().context("cannot create an event queue")?;
         Ok(Run {
             program,
             trial,
-            nodes: program
-                .nodes
-                .iter()
-                .map(|name| Node::create(name, &trial.directory))
-                .collect::<Result<_, _>>()?,
+            nodes,
+            servers,
+            server_failure: None,
+            switch: Switch::new(program, directory, poll.registry())?,
             network: Network::new(program, rng.fork()),
             clients: Clients::new(program.nodes.len(), program.clients),
             workload: program.workload.create(rng.fork()),
@@ -94,7 +132,13 @@ impl<'a> Run<'a> {
             services: Services::new(rng.fork()),
             rng,
             start: Instant::now(),
-            poll: Poll::new().context("cannot create an event queue")?,
+            phase: Phase::Startup,
+            leaders: Leaders::default(),
+            recovery: Recovery::default(),
+            cpu_wait: CpuWait::default(),
+            load_figure: None,
+            poll,
+            awaits_leaders: faults.iter().any(|it| it.kind == FaultKind::Leader || it.aim == Aim::NewLeader),
             ready: Events::with_capacity(256),
             next_tick: Duration::ZERO,
             next_second: Duration::ZERO,
@@ -105,18 +149,40 @@ impl<'a> Run<'a> {
         self.start.elapsed()
     }
 
-    pub(super) fn start_node(&mut self, node: usize) -> Step {
-        self.nodes[node].start(self.program, self.poll.registry(), node)?;
-        self.events.mark(Kind::Note, Some(node), self.now(), "starts");
-        self.send_init(node)
+    /// The time without the waits for a CPU. A busy machine is not the program's fault, so all timeouts use this clock.
+    pub(super) fn timeout_clock(&self) -> Duration {
+        self.now().saturating_sub(self.cpu_wait.total())
     }
 
-    /// Kills a node, and keeps the rest of its log.
+    pub(super) fn is_abandoned(&self, node: usize) -> bool {
+        self.servers.get(node).is_some_and(|server| server.is_abandoned)
+    }
+
+    pub(super) fn start_node(&mut self, number: usize) -> Step {
+        self.events.mark(Kind::Note, Some(number), self.now(), "starts");
+        if let Some(file) = &self.program.server {
+            return self.start_server(file, number);
+        }
+        let node = &mut self.nodes[number];
+        let mut command = std::process::Command::new(&self.program.path);
+        command.args(&self.program.arguments).current_dir(&node.directory);
+        command.env("PWD", &node.directory).env("SYNOD_DATA_DIR", &node.directory);
+        node.start(command, node.disk.clone().as_ref(), self.poll.registry(), number)?;
+        self.send_init(number)
+    }
+
+    /// Kills a node, and keeps the rest of its logs.
     pub(super) fn stop_node(&mut self, node: usize) -> anyhow::Result<()> {
-        self.nodes[node].wake(2);
-        let result = self.read_log(node, 0);
+        let result = self.finish_logs(node);
+        self.servers.get_mut(node).into_iter().for_each(Server::kill);
         self.nodes[node].kill();
         result
+    }
+
+    pub(super) fn finish_logs(&mut self, node: usize) -> anyhow::Result<()> {
+        self.nodes[node].wake(Channel::Stderr);
+        self.servers.get_mut(node).into_iter().for_each(Server::wake);
+        self.read_log(node, 0)
     }
 
     /// Waits for something to happen, at most until `wake`, and handles it.
@@ -126,8 +192,12 @@ impl<'a> Run<'a> {
         }
         let now = self.now();
         self.nodes.iter_mut().for_each(|node| node.write_input(now));
-        let wake = wake.min(self.next_tick).min(self.network.next_due().unwrap_or(Duration::MAX));
-        let wait = if self.nodes.iter().any(Node::has_output) {
+        let due = [self.network.next_due(), self.switch.next_due(), Some(self.next_tick)];
+        let wake = due.into_iter().flatten().fold(wake, Duration::min);
+        let wait = if self.nodes.iter().any(Node::has_output)
+            || self.servers.iter().any(Server::has_output)
+            || self.switch.readable.contains(&true)
+        {
             Duration::ZERO
         } else {
             wake.saturating_sub(self.now())
@@ -136,9 +206,11 @@ impl<'a> Run<'a> {
             Err(error) if error.kind() != ErrorKind::Interrupted => {
                 return Err(anyhow!("cannot wait for the nodes: {error}").into());
             }
-            _ => {
-                self.ready.iter().for_each(|event| self.nodes[event.token().0 / 3].wake(event.token().0 % 3))
-            }
+            _ => self.ready.iter().for_each(|event| match Channel::of(event.token()) {
+                (host, Channel::Cable) => self.switch.readable[host] = true,
+                (node, Channel::ServerLog) => self.servers[node].wake(),
+                (node, pipe) => self.nodes[node].wake(pipe),
+            }),
         }
         // Taken before the reads: a reply that was there by now cannot time out, however slow this loop is.
         let now = self.now();
@@ -149,6 +221,7 @@ impl<'a> Run<'a> {
         while let Some((envelope, body)) = self.network.pop_due(now) {
             self.deliver(&envelope, &body, self.now())?;
         }
+        self.route_packets(now)?;
         self.check_backlog(now)?;
         if now >= self.next_tick {
             self.next_tick = now + TICK;
@@ -158,12 +231,23 @@ impl<'a> Run<'a> {
     }
 
     fn tick(&mut self, now: Duration) -> Step {
+        let servers = self.servers.iter().filter_map(Server::pid);
+        self.cpu_wait.sample(now, self.nodes.iter().filter_map(Node::pid).chain(servers));
         for node in 0..self.nodes.len() {
+            if let Some(file) = &self.program.server {
+                self.supervise(file, node)?;
+            }
             if let Some(how) = self.nodes[node].exit() {
                 // A line that is not JSON may be the better explanation.
-                self.nodes[node].wake(1);
+                self.nodes[node].wake(Channel::Stdout);
                 self.read_messages(node)?;
-                return Err(self.crashed(node, &how));
+                match self.program.server {
+                    // Its last reply may have set off a fault.
+                    Some(_) if self.nodes[node].pid().is_none() => {}
+                    Some(_) => self.client_exited(node, &how)?,
+                    None if self.had_disk_error(node) => _ = self.kill_node(node)?,
+                    None => return Err(self.crashed(node, &how)),
+                }
             }
             let awaits_setup =
                 self.nodes[node].stage == Stage::Initialized && self.clients.all[node].pending.is_none();
@@ -179,19 +263,25 @@ impl<'a> Run<'a> {
             self.next_second = now + Duration::from_secs(1);
             self.nodes.iter_mut().for_each(|node| node.activity /= 2);
         }
-        self.expire_requests(now)?;
+        if self.awaits_leaders && !self.servers.is_empty() {
+            self.compare_activity()?;
+        }
+        self.expire_requests(now.saturating_sub(self.cpu_wait.total()))?;
         self.advance_faults(now)
     }
 
     fn read_log(&mut self, node: usize, limit: usize) -> anyhow::Result<()> {
         let (start, program, events) = (self.start, self.program, &mut self.events);
-        self.nodes[node].read_log(limit, |line| {
+        let mut show = |line: &str| {
             let now = start.elapsed();
             events.mark(Kind::Stderr, Some(node), now, line);
             if program.args.log_stderr {
                 print_log(now, format_args!("{}: {line}", program.nodes[node]));
             }
-        })
+        };
+        let Some(file) = &program.server else { return self.nodes[node].read_log(limit, show) };
+        self.servers[node].read_log(file, limit, &mut show)?;
+        self.nodes[node].read_log(limit, |line| show(&format!("client: {line}")))
     }
 
     fn read_messages(&mut self, node: usize) -> Step {
@@ -247,10 +337,15 @@ impl<'a> Run<'a> {
         sender.sent_bytes += line.len() as u64;
         sender.last_output = now;
         sender.activity += u64::from(!matches!(dest, Address::Client(_)));
-        if matches!(dest, Address::Node(_)) {
-            sender.admit_peers();
+        let Address::Node(peer) = dest else {
+            return self.send(Address::Node(node), src, dest, message.body);
+        };
+        sender.admit_peers();
+        if self.awaits_leaders && self.leaders.observe(node, peer, message.body, now) {
+            self.strike(&Aim::NewLeader, node, |_| true)?;
         }
-        self.send(Address::Node(node), src, dest, message.body)
+        self.send(Address::Node(node), src, dest, message.body)?;
+        self.sent_to_peer(node)
     }
 
     /// Puts a message into the network.
@@ -321,7 +416,7 @@ impl<'a> Run<'a> {
             return Some("partition");
         }
         let node = &self.nodes[to];
-        if node.stage == Stage::Down {
+        if matches!(node.stage, Stage::Down | Stage::Booting) {
             self.nemesis.count_message(FaultKind::Kill, to);
             return Some("the node is down");
         }
@@ -387,7 +482,7 @@ impl<'a> Run<'a> {
 }
 
 /// The two nodes of a message that crosses the network between them.
-fn link(envelope: &Envelope) -> Option<(usize, usize)> {
+pub(super) fn link(envelope: &Envelope) -> Option<(usize, usize)> {
     match (envelope.from, envelope.dest) {
         (Address::Node(from), Address::Node(to)) if from != to => Some((from, to)),
         _ => None,
@@ -409,7 +504,7 @@ impl std::fmt::Display for Name<'_> {
     }
 }
 
-fn print_log(now: Duration, text: std::fmt::Arguments<'_>) {
+pub(super) fn print_log(now: Duration, text: std::fmt::Arguments<'_>) {
     // One write, so that the lines of parallel runs do not mix.
     _ = std::io::stderr().write_all(format!("{:8.3} {text}\n", now.as_secs_f64()).as_bytes());
 }

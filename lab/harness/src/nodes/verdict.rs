@@ -5,17 +5,14 @@ use std::time::Duration;
 use serde_json::{Map, json};
 
 use super::history::Tally;
-use super::node::{LOG_BYTES_MAX, Node, Stage};
+use super::node::{Node, Stage};
+use super::output::LOG_BYTES_MAX;
 use super::run::{Run, Step, Stop};
 use crate::events::excerpt;
 use crate::outcome::{Figure, Outcome, Validity, Verdict, counted};
-use crate::schedule::FaultKind;
 
 /// From this many messages or log lines a second, on average, a node gets a warning for flooding.
 const FLOOD_RATE: f64 = 10_000.0;
-
-/// Under faults, so many requests of one type must have failed before none succeeding is more than bad luck.
-const CONCLUSIVE_FAILURES: u64 = 20;
 
 /// So many compare-and-sets cannot all find another value.
 const CONCLUSIVE_MISMATCHES: u64 = 100;
@@ -95,14 +92,11 @@ impl Run<'_> {
         let verdict = match ending {
             Ok(incomplete) => self.judge(incomplete)?,
             Err(Stop::Error(error)) => return Err(error),
-            Err(Stop::Misbehaved(node, mut verdict)) => {
-                let node = &self.nodes[node];
-                if !node.log_tail.is_empty() {
-                    verdict.evidence =
-                        format!("The end of its standard error (node-logs/{}.log):", node.name);
-                    verdict.evidence.extend(node.log_tail.iter().map(|line| format!("\n  {line}")));
-                }
-                verdict
+            Err(Stop::Misbehaved(node, verdict)) if self.servers.is_empty() => {
+                Verdict { evidence: self.nodes[node].log.quote(), ..verdict }
+            }
+            Err(Stop::Misbehaved(node, verdict)) => {
+                anyhow::bail!("the client of {}\n{}", verdict.sentence, self.nodes[node].log.quote())
             }
         };
         let (seconds, limit) = (end.as_secs_f64().max(1.0), FLOOD_RATE.max(10.0 * self.program.rate));
@@ -114,29 +108,43 @@ impl Run<'_> {
                     "{name} floods the network with {sent} messages, {rate:.0} a second{last}"
                 ));
             }
-            if node.log_bytes > LOG_BYTES_MAX || node.log_lines as f64 / seconds > limit {
+            if node.log.bytes > LOG_BYTES_MAX || node.log.lines as f64 / seconds > limit {
                 // The very last line may be incomplete.
-                let line = node.log_tail.iter().rev().nth(1).map_or("", String::as_str);
+                let line = node.log.tail.iter().rev().nth(1).map_or("", String::as_str);
                 let (lines, size, kept) =
-                    (counted(node.log_lines, "line"), node.log_bytes >> 20, LOG_BYTES_MAX >> 20);
+                    (counted(node.log.lines, "line"), node.log.bytes >> 20, LOG_BYTES_MAX >> 20);
                 self.warnings.push(format!("{name} floods its standard error with {lines}, {size} MiB (the log keeps up to {kept}): {line}"));
             }
         }
         self.warnings.extend(self.workload.warning());
-        let (faults, figures) = (self.nemesis.reports(end), self.figures(end.as_secs_f64()));
+        self.warnings.extend(self.disk_warning());
+        let hidden = self.server_failure.take().filter(|failure| failure.sentence != verdict.sentence);
+        self.warnings.extend(hidden.map(|failure| failure.sentence));
+        for (name, server) in self.program.nodes.iter().zip(&self.servers) {
+            if let (count @ 1.., last) = &server.client_exits {
+                self.warnings.push(format!(
+                    "the client of {name} exited {} and was restarted: {last}",
+                    counted(*count, "time")
+                ));
+            }
+        }
+        for (row, node) in self.nodes.iter().enumerate() {
+            node.down_since.into_iter().for_each(|since| self.events.down(row, since, end));
+        }
+        let unit = if self.servers.is_empty() { "message" } else { "packet" };
+        let (faults, figures) = (self.nemesis.reports(end, unit), self.figures(end.as_secs_f64()));
         Ok(Outcome { verdict, faults, figures, warnings: self.warnings, events: self.events })
     }
 
     fn judge(&self, incomplete: Option<String>) -> anyhow::Result<Verdict> {
         let (all, succeeded) = (self.history.operations, self.history.succeeded);
         if all == 0 {
-            return Ok(Verdict::new(Validity::Unknown, "no request was sent; raise --rate"));
+            let idle = Verdict::new(Validity::Unknown, "no request was sent; raise --rate");
+            return Ok(self.server_failure.clone().unwrap_or(idle));
         }
         let faults = &self.trial.schedule.0;
         let conditions = crate::workloads::Conditions {
-            nodes_were_stopped: faults
-                .iter()
-                .any(|fault| matches!(fault.kind, FaultKind::Kill | FaultKind::Pause)),
+            nodes_were_stopped: faults.iter().any(|fault| !fault.kind.is_of_network()),
             final_reads_are_complete: incomplete.is_none(),
         };
         let mut checked =
@@ -145,6 +153,15 @@ impl Run<'_> {
             return Ok(checked);
         }
         let share = format!("{succeeded} of {} succeeded", counted(all, "operation"));
+        let outcomes = match self.history.tallies.values().map(|tally| tally.mismatched).sum() {
+            0 => share.clone(),
+            refused => format!(
+                "{} of {} succeeded, and {} found another value",
+                succeeded - refused,
+                counted(all, "operation"),
+                counted(refused, "compare-and-set")
+            ),
+        };
         let required =
             self.program.args.availability.filter(|required| (succeeded as f64) < required * all as f64);
         let unavailable = required.map(|required| {
@@ -162,20 +179,33 @@ impl Run<'_> {
         });
         let never = self.history.tallies.iter().filter_map(|(kind, tally)| self.never_succeeded(kind, tally));
         let incomplete = incomplete.map(|reason| Verdict::new(Validity::Unknown, reason));
-        let mut objections: Vec<Verdict> = never.chain(unavailable).chain(incomplete).collect();
+        let mut objections: Vec<Verdict> = self
+            .server_failure
+            .clone()
+            .into_iter()
+            .chain(self.workload.objection())
+            .chain(never)
+            .chain(unavailable)
+            .chain(incomplete)
+            .collect();
         objections.sort_by_key(|verdict| !verdict.is_invalid());
         if checked.validity == Validity::Valid {
-            checked.sentence = format!("{}; {share}", checked.sentence);
+            checked.sentence = format!("{}; {outcomes}", checked.sentence);
         }
         Ok(objections.into_iter().next().unwrap_or(checked))
     }
 
     /// A program that refuses every request of a type has a consistent history, but has not passed the test.
     fn never_succeeded(&self, kind: &str, tally: &Tally) -> Option<Verdict> {
-        if tally.ok > 0 || (1..CONCLUSIVE_MISMATCHES).contains(&tally.mismatched) {
+        if tally.ok > 0 {
             return None;
         }
-        let is_conclusive = self.trial.schedule.0.is_empty() || tally.total() >= CONCLUSIVE_FAILURES;
+        let is_conclusive = match tally.mismatched {
+            // It may as well be the fault of the server's client.
+            _ if !self.servers.is_empty() => false,
+            0 => self.trial.schedule.0.is_empty(),
+            mismatched => mismatched >= CONCLUSIVE_MISMATCHES,
+        };
         let validity = if is_conclusive { Validity::Invalid("no success") } else { Validity::Unknown };
         let requests = counted(tally.total(), &format!("{kind} request"));
         Some(Verdict::new(validity, format!("none of {requests} succeeded; {}", tally.last_error)))
@@ -199,16 +229,18 @@ impl Run<'_> {
         let per_operation = (operations > 0).then(|| servers as f64 / operations as f64);
         let ratio = per_operation.map(|ratio| format!(" ({ratio:.2} per operation)")).unwrap_or_default();
         let rate = (traffic.delivered as f64 / seconds).round();
+        let unit = if self.servers.is_empty() { "" } else { " packets" };
         let messages = Figure {
             name: "messages",
             lines: vec![format!(
-                "{servers} between servers{ratio}, {clients} with clients; {rate} delivered a second"
+                "{servers}{unit} between servers{ratio}, {clients} with clients; {rate} delivered a second"
             )],
             json: json!({"servers": servers, "per_operation": per_operation, "clients": clients, "delivered": traffic.delivered, "per_second": rate}),
         };
         [Figure { name: "requests", lines, json: by_type.into() }, messages]
             .into_iter()
             .chain(self.workload.figure())
+            .chain(self.load_figure.clone())
             .collect()
     }
 }

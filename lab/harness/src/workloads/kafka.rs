@@ -9,12 +9,14 @@ use serde_json::{Value, json};
 use synod_core::Rng;
 
 use super::keys::KeyPool;
+use super::offsets::OffsetChecker;
 use super::workload::{Missing, Reply, Request, Workload};
+use crate::outcome::{Validity, Verdict};
 
 /// How many keys a final poll asks for, so that it does not time out.
 const FINAL_POLL_KEYS: usize = 8;
 
-/// How many final polls of a client may miss an acknowledged message. A poll is allowed to be stale.
+/// How many final polls of a client in a row may miss an acknowledged message. A poll is allowed to be stale.
 const STALE_POLLS: u32 = 200;
 
 type Offsets = BTreeMap<String, i64>;
@@ -34,12 +36,23 @@ pub(super) struct Kafka {
     consumers: HashMap<usize, Consumer>,
     /// For each client of the final reads, the keys that it has not read to their end.
     unread: HashMap<usize, Offsets>,
+    checker: OffsetChecker,
+    /// Why the final polls show too little.
+    shortfall: Option<String>,
     rng: Rng,
 }
 
 impl Kafka {
     pub(super) fn new(keys: KeyPool, rng: Rng) -> Kafka {
-        Kafka { keys, existing: Offsets::new(), consumers: HashMap::new(), unread: HashMap::new(), rng }
+        Kafka {
+            keys,
+            existing: Offsets::new(),
+            consumers: HashMap::new(),
+            unread: HashMap::new(),
+            checker: OffsetChecker::default(),
+            shortfall: None,
+            rng,
+        }
     }
 
     fn polled(&mut self, client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
@@ -52,19 +65,29 @@ impl Kafka {
         let Consumer { positions, uncommitted, stale_polls } = self.consumers.entry(client).or_default();
         let positions = if request.is_final { self.unread.entry(client).or_default() } else { positions };
         let mut result = BTreeMap::new();
+        *stale_polls += 1;
         for (key, from) in request.body["offsets"].as_object().into_iter().flatten() {
             let records = messages.remove(key).flatten().unwrap_or_default();
+            if let (Some(from), Some((first, _))) = (from.as_i64(), records.first()) {
+                self.checker.polled(key, from, *first, reply);
+            }
             match records.iter().map(|(offset, _)| *offset).max().filter(|last| Some(*last) >= from.as_i64())
             {
                 Some(last) => {
                     positions.insert(key.clone(), last.saturating_add(1));
                     uncommitted.insert(key.clone(), last);
+                    if self.shortfall.is_none() {
+                        *stale_polls = 0;
+                    }
                 }
                 None if !request.is_final => {}
-                None if from.as_i64() <= self.existing.get(key).copied() && *stale_polls < STALE_POLLS => {
-                    *stale_polls += 1
+                None if from.as_i64() > self.existing.get(key).copied() => _ = positions.remove(key),
+                None if *stale_polls < STALE_POLLS => {}
+                None => {
+                    positions.remove(key);
+                    let (process, last) = (reply.process, self.existing[key]);
+                    self.shortfall.get_or_insert(format!("the final polls by {process} never reached offset {last} of key {key:?}, which was acknowledged"));
                 }
-                None => _ = positions.remove(key),
             }
             if !records.is_empty() {
                 result.insert(key, records);
@@ -79,6 +102,9 @@ impl Kafka {
         let positions = &mut self.consumers.entry(client).or_default().positions;
         let start = |key: &str| positions.get(key).copied().or_else(|| *committed.get(key)?).unwrap_or(0);
         let keys = request.value.as_array().into_iter().flatten().filter_map(Value::as_str);
+        for key in keys.clone() {
+            self.checker.listed(client, key, committed.get(key).copied().flatten(), reply);
+        }
         *positions = keys.map(|key| (key.to_owned(), start(key))).collect();
         Ok(request.value.clone())
     }
@@ -111,6 +137,7 @@ impl Workload for Kafka {
             "send" => {
                 let offset: i64 = reply.body.get("offset").ok_or("an integer \"offset\"")?;
                 let key = &request.body["key"];
+                self.checker.sent(key.as_str().unwrap_or_default(), offset, &request.body["msg"], reply);
                 let highest =
                     self.existing.entry(key.as_str().unwrap_or_default().to_owned()).or_insert(offset);
                 *highest = offset.max(*highest);
@@ -118,12 +145,18 @@ impl Workload for Kafka {
             }
             "poll" => self.polled(client, request, reply),
             "list_committed_offsets" => self.assigned(client, request, reply),
-            _ => Ok(request.body["offsets"].clone()),
+            _ => {
+                for (key, offset) in request.body["offsets"].as_object().into_iter().flatten() {
+                    self.checker.commit_acknowledged(client, key, offset.as_i64().unwrap_or_default());
+                }
+                Ok(request.body["offsets"].clone())
+            }
         }
     }
 
     fn follow_up(&mut self, client: usize) -> Option<Request> {
         let offsets = std::mem::take(&mut self.consumers.get_mut(&client)?.uncommitted);
+        offsets.iter().for_each(|(key, offset)| self.checker.commit_sent(key, *offset));
         (!offsets.is_empty()).then(|| Request::new("commit_offsets", json!({"offsets": offsets})))
     }
 
@@ -131,8 +164,9 @@ impl Workload for Kafka {
         self.consumers.remove(&client);
     }
 
-    fn has_final_reads(&self) -> bool {
-        true
+    fn objection(&self) -> Option<Verdict> {
+        let shortfall = self.shortfall.as_ref().map(|reason| Verdict::new(Validity::Unknown, reason));
+        self.checker.violation.clone().or(shortfall)
     }
 
     fn final_read(&mut self, client: usize) -> Option<Request> {

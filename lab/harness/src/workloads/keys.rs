@@ -20,6 +20,11 @@ impl KeyPool {
         }
     }
 
+    /// How many keys there have been. They are numbered from 0.
+    pub(super) fn count(&self) -> u64 {
+        self.next_key
+    }
+
     /// Some keys are more popular than others, which causes conflicts.
     fn pick(&self, rng: &mut Rng) -> usize {
         let count = self.active.len() as u64;

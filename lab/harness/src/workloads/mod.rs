@@ -3,6 +3,7 @@
 mod kafka;
 mod keys;
 mod models;
+mod offsets;
 mod register;
 mod set;
 mod simple;
@@ -74,7 +75,35 @@ pub(crate) struct Conditions {
     pub(crate) final_reads_are_complete: bool,
 }
 
+/// Which nodes must answer the final reads of a workload.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FinalReaders {
+    None,
+    /// Followers may refuse.
+    Any,
+    All,
+}
+
 impl Options {
+    pub(crate) fn final_readers(&self) -> FinalReaders {
+        match self.name {
+            Name::Echo | Name::UniqueIds | Name::TxnListAppend | Name::TxnRwRegister => FinalReaders::None,
+            Name::LinKv => FinalReaders::Any,
+            Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter | Name::Kafka => {
+                FinalReaders::All
+            }
+        }
+    }
+
+    pub(crate) fn has_reads(&self) -> bool {
+        !matches!(self.name, Name::Echo | Name::UniqueIds)
+    }
+
+    pub(crate) fn is_linearizable_register(&self) -> bool {
+        self.name == Name::LinKv
+            && (self.models.is_empty() || self.models.iter().any(ConsistencyModel::is_linearizable))
+    }
+
     fn is_transactional(&self) -> bool {
         matches!(self.name, Name::TxnListAppend | Name::TxnRwRegister)
     }

@@ -8,24 +8,32 @@ use synod_core::Rng;
 use super::keys::KeyPool;
 use super::workload::{Missing, Reply, Request, Workload};
 
+/// How many keys each node reads at the end of lin-kv; of more, each node takes another sample.
+const FINAL_KEYS_MAX: u64 = 100;
+
 pub(super) struct Register {
     keys: KeyPool,
     /// The value that each key had when it was last seen, so that most compare-and-sets can succeed.
     last_seen: HashMap<u64, i64>,
+    /// How many final reads each client has made.
+    final_reads: HashMap<usize, u64>,
     rng: Rng,
 }
 
 impl Register {
     pub(super) fn new(keys: KeyPool, rng: Rng) -> Register {
-        Register { keys, last_seen: HashMap::new(), rng }
+        Register { keys, last_seen: HashMap::new(), final_reads: HashMap::new(), rng }
     }
+}
+
+fn read(key: u64) -> Request {
+    Request { key: Some(key), ..Request::query("read", json!({"key": key})) }
 }
 
 impl Workload for Register {
     fn next(&mut self, _client: usize) -> Request {
         if self.rng.chance(0.5) {
-            let key = self.keys.read(&mut self.rng);
-            return Request { key: Some(key), ..Request::query("read", json!({"key": key})) };
+            return read(self.keys.read(&mut self.rng));
         }
         let (key, value) = self.keys.write(&mut self.rng);
         let (is_write, is_guess, guess) =
@@ -50,5 +58,13 @@ impl Workload for Register {
         };
         self.last_seen.extend(request.key.zip(seen));
         Ok(result)
+    }
+
+    fn final_read(&mut self, client: usize) -> Option<Request> {
+        let stride = self.keys.count().div_ceil(FINAL_KEYS_MAX);
+        let done = self.final_reads.entry(client).or_default();
+        let key = self.keys.count().checked_sub(1 + *done * stride + client as u64 % stride)?;
+        *done += 1;
+        Some(Request { is_final: true, ..read(key) })
     }
 }

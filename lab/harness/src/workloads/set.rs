@@ -77,10 +77,6 @@ impl Workload for Set {
         Ok(members.into())
     }
 
-    fn has_final_reads(&self) -> bool {
-        true
-    }
-
     fn final_read(&mut self, client: usize) -> Option<Request> {
         self.finals.next(client)
     }

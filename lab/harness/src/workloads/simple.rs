@@ -88,10 +88,6 @@ impl Workload for Counter {
         }
     }
 
-    fn has_final_reads(&self) -> bool {
-        true
-    }
-
     fn final_read(&mut self, client: usize) -> Option<Request> {
         self.finals.next(client)
     }

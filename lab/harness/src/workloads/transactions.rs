@@ -48,7 +48,8 @@ impl Workload for Transactions {
                 is_update = true;
             }
         }
-        Request { is_update, ..Request::update("txn", json!({"txn": steps}), steps.into()) }
+        let is_query = steps.iter().any(|step| step[0] == "r");
+        Request { is_update, is_query, ..Request::update("txn", json!({"txn": steps}), steps.into()) }
     }
 
     fn result(&mut self, _client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
@@ -57,7 +58,8 @@ impl Workload for Transactions {
         let answered =
             reply.body.get::<Vec<[Value; 3]>>("txn").filter(|it| it.len() == steps.len()).ok_or(STEPS)?;
         for (step, [function, key, value]) in steps.iter_mut().zip(answered) {
-            if step[0] != function || step[1] != key {
+            let writes_other_value = function != "r" && value.is_number() && value != step[2];
+            if step[0] != function || step[1] != key || writes_other_value {
                 return Err(STEPS);
             }
             if function == "r" {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::message::Object;
-use crate::outcome::Figure;
+use crate::outcome::{Figure, Verdict};
 
 /// A request, and its invocation in the history.
 #[derive(Debug)]
@@ -20,6 +20,8 @@ pub(crate) struct Request {
     pub(crate) value: Value,
     /// Its success is an acknowledgement that a fault can be aimed at.
     pub(crate) is_update: bool,
+    /// Its reply shows stored data.
+    pub(crate) is_query: bool,
     pub(crate) is_final: bool,
 }
 
@@ -34,24 +36,27 @@ impl Request {
             key: None,
             value: Value::Null,
             is_update: false,
+            is_query: false,
             is_final: false,
         }
     }
 
     /// An operation that changes nothing.
     pub(super) fn query(kind: &'static str, fields: Value) -> Request {
-        Request { function: Some(kind), ..Request::new(kind, fields) }
+        Request { function: Some(kind), is_query: true, ..Request::new(kind, fields) }
     }
 
     /// An operation that is invoked with `value` in the history.
     pub(super) fn update(kind: &'static str, fields: Value, value: Value) -> Request {
-        Request { value, is_update: true, ..Request::query(kind, fields) }
+        Request { value, is_update: true, is_query: false, ..Request::query(kind, fields) }
     }
 }
 
 /// A successful reply.
 pub(crate) struct Reply<'a> {
     pub(crate) body: &'a Object<'a>,
+    /// The client's name in the history.
+    pub(crate) process: &'a str,
     pub(crate) sent: Duration,
     pub(crate) received: Duration,
 }
@@ -80,12 +85,13 @@ pub(crate) trait Workload {
     /// A client continues under a new name, without its state.
     fn forget(&mut self, _client: usize) {}
 
-    fn has_final_reads(&self) -> bool {
-        false
-    }
-
     /// A client's next final read; `None` when it is done.
     fn final_read(&mut self, _client: usize) -> Option<Request> {
+        None
+    }
+
+    /// What speaks against the run, besides its history.
+    fn objection(&self) -> Option<Verdict> {
         None
     }
 

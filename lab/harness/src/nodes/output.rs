@@ -1,0 +1,118 @@
+//! The output of a process: the lines of a non-blocking pipe, and the log file that keeps them.
+
+use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::io::{self, BufRead, Read, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use mio::unix::pipe::Receiver;
+use mio::{Interest, Registry, Token};
+
+use crate::events::excerpt;
+
+/// How much of a node's standard error `synod test` keeps in its log file.
+pub(super) const LOG_BYTES_MAX: u64 = 64 << 20;
+
+/// How many of a node's last log lines a verdict quotes.
+const TAIL_LINES: usize = 20;
+
+/// One read takes a full pipe.
+pub(super) const READ_BYTES: usize = 64 << 10;
+
+/// The lines of an output pipe.
+pub(super) struct Lines {
+    pipe: Receiver,
+    /// Events are edge-triggered, so this stays set until a read has emptied the pipe.
+    pub(super) readable: bool,
+    buffer: Vec<u8>,
+    start: usize,
+    /// There is no newline between `start` and here.
+    scanned: usize,
+}
+
+impl Lines {
+    pub(super) fn new(mut pipe: Receiver, registry: &Registry, token: Token) -> io::Result<Lines> {
+        pipe.set_nonblocking(true)?;
+        registry.register(&mut pipe, token, Interest::READABLE)?;
+        Ok(Lines { pipe, readable: true, buffer: Vec::new(), start: 0, scanned: 0 })
+    }
+
+    /// Reads once, so that a node that never stops printing cannot starve the others. Returns the new bytes.
+    pub(super) fn fill(&mut self) -> &[u8] {
+        if !self.readable {
+            return &[];
+        }
+        self.buffer.drain(..self.start);
+        self.scanned -= std::mem::take(&mut self.start);
+        let old = self.buffer.len();
+        // It keeps what it has read when the pipe runs empty.
+        _ = (&self.pipe).take(READ_BYTES as u64).read_to_end(&mut self.buffer);
+        self.readable = self.buffer.len() - old == READ_BYTES;
+        &self.buffer[old..]
+    }
+
+    /// Output that lacks its newline so far.
+    pub(super) fn partial(&self) -> &[u8] {
+        &self.buffer[self.start..]
+    }
+
+    /// The next line. One that exceeds `limit` is returned without waiting for its end.
+    pub(super) fn next(&mut self, limit: usize) -> Option<&[u8]> {
+        self.scanned += (&self.buffer[self.scanned..]).skip_until(b'\n').unwrap_or(0);
+        let line = &self.buffer[self.start..self.scanned];
+        (line.ends_with(b"\n") || line.len() > limit).then(|| {
+            self.start = self.scanned;
+            line
+        })
+    }
+}
+
+pub(super) struct Log {
+    pub(super) path: PathBuf,
+    pub(super) bytes: u64,
+    pub(super) lines: u64,
+    pub(super) tail: VecDeque<String>,
+    file: File,
+}
+
+impl Log {
+    /// Creates `node-logs/NAME.log` in the directory of a run.
+    pub(super) fn create(name: &str, run: &Path) -> anyhow::Result<Log> {
+        let path = run.join(format!("node-logs/{name}.log"));
+        let file = fs::create_dir_all(run.join("node-logs")).and_then(|()| File::create(&path));
+        let file = file.with_context(|| format!("cannot create {}", path.display()))?;
+        Ok(Log { path, bytes: 0, lines: 0, tail: VecDeque::new(), file })
+    }
+
+    /// Copies new output to the file, and passes on its lines; one longer than `limit` even if it is incomplete.
+    pub(super) fn read(
+        &mut self,
+        output: &mut Lines,
+        limit: usize,
+        mut each: impl FnMut(&str),
+    ) -> anyhow::Result<()> {
+        let new = output.fill();
+        if self.bytes < LOG_BYTES_MAX && !new.is_empty() {
+            self.file.write_all(new).with_context(|| format!("cannot write {}", self.path.display()))?;
+        }
+        self.bytes += new.len() as u64;
+        while let Some(line) = output.next(limit) {
+            let line = String::from_utf8_lossy(line.trim_ascii_end());
+            if self.tail.len() == TAIL_LINES {
+                self.tail.pop_front();
+            }
+            self.tail.push_back(excerpt(&line));
+            self.lines += 1;
+            each(&line);
+        }
+        Ok(())
+    }
+
+    /// Its last lines under a heading, or nothing.
+    pub(super) fn quote(&self) -> String {
+        let heading =
+            (!self.tail.is_empty()).then(|| format!("The end of its log ({}):", self.path.display()));
+        heading.into_iter().chain(self.tail.iter().map(|line| format!("\n  {line}"))).collect()
+    }
+}

@@ -1,0 +1,150 @@
+//! Keeps the servers of a run and their clients running, as a service manager would.
+//!
+//! The client program takes the place of the node for the rest of the run: it gets `init` and the requests. Its own
+//! failures are never the server's fault. A server that crashes is restarted, because the history may show more.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::anyhow;
+
+use super::address::Channel;
+use super::node::Stage;
+use super::run::{Phase, Run, Step};
+use super::server_file::ServerFile;
+use crate::events::Kind;
+use crate::outcome::{Validity, Verdict};
+
+/// The interval of the checks whether a server is ready.
+const READY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The wait before a server or a client that has failed is started again.
+const RESTART_DELAY: Duration = Duration::from_millis(500);
+
+/// How often a server may exit after the load before `synod test` continues without it.
+const FINAL_EXITS_MAX: u32 = 3;
+
+impl Run<'_> {
+    fn shell(&self, host: usize, script: &str, node: usize) -> anyhow::Result<Command> {
+        let mut command = self.switch.shell(host, script, self.program, node)?;
+        command.env("SYNOD_DATA_DIR", &self.nodes[node].directory);
+        Ok(command)
+    }
+
+    pub(super) fn start_server(&mut self, file: &ServerFile, number: usize) -> Step {
+        let mut command = self.shell(number, &file.start, number)?;
+        let node = &mut self.nodes[number];
+        command.current_dir(&node.directory);
+        node.stage = Stage::Booting;
+        let token = Channel::ServerLog.token(number);
+        Ok(self.servers[number].start(command, node.disk.as_ref(), self.poll.registry(), token)?)
+    }
+
+    pub(super) fn supervise(&mut self, file: &ServerFile, node: usize) -> Step {
+        if let Some(how) = self.servers[node].exit() {
+            self.server_exited(file, node, &how)?;
+        }
+        let (now, clock) = (self.now(), self.timeout_clock());
+        let (stage, server) = (self.nodes[node].stage, &mut self.servers[node]);
+        // Many servers are ready only with a quorum, which any fault may take away.
+        if stage == Stage::Ready || !self.nemesis.active.is_empty() {
+            server.excused = clock;
+        }
+        match stage {
+            _ if server.is_abandoned => Ok(()),
+            _ if clock > server.excused + self.program.init_timeout => self.give_up(node),
+            _ if now < server.next_attempt => Ok(()),
+            Stage::Down => self.restart_node(node),
+            Stage::Booting => self.start_client_if_ready(file, node),
+            _ => Ok(()),
+        }
+    }
+
+    fn start_client_if_ready(&mut self, file: &ServerFile, node: usize) -> Step {
+        let probe = file.ready_command.as_ref().map(|script| self.shell(node, script, node)).transpose()?;
+        self.servers[node].next_attempt = self.now() + READY_INTERVAL;
+        let server = &mut self.servers[node];
+        if let Some(missing) = server.missing_sign(file, self.switch.addresses[node], probe)? {
+            server.obstacle = missing;
+            return Ok(());
+        }
+        if !server.obstacle.starts_with("its client") {
+            server.obstacle =
+                "its client has not answered init (flush standard output after each message)".into();
+        }
+        let command = self.shell(self.nodes.len(), &file.client, node)?;
+        self.nodes[node].start(command, None, self.poll.registry(), node)?;
+        self.send_init(node)
+    }
+
+    /// Replaces a client, and with it its connections. `what` continues a sentence that starts with "its client".
+    pub(super) fn restart_client(&mut self, node: usize, what: &str) -> Step {
+        self.events.mark(Kind::Note, Some(node), self.now(), &format!("its client {what}, and is restarted"));
+        self.finish_logs(node)?;
+        self.nodes[node].kill();
+        self.nodes[node].stage = Stage::Booting;
+        self.servers[node].obstacle = format!("its client {what}");
+        self.servers[node].next_attempt = self.now() + RESTART_DELAY;
+        self.disconnect(node, &format!("no reply: the client {what}")).map(drop)
+    }
+
+    pub(super) fn client_exited(&mut self, node: usize, how: &str) -> Step {
+        self.restart_client(node, how)?;
+        let exits = &mut self.servers[node].client_exits;
+        *exits = (exits.0 + 1, self.nodes[node].log.tail.back().map_or(how, String::as_str).to_owned());
+        if self.phase == Phase::Startup {
+            let (name, log) = (&self.nodes[node].name, self.nodes[node].log.quote());
+            let advice = "if the server is not usable yet, answer init with an error to get another try";
+            return Err(anyhow!("the client of {name} {how} before the load began; {advice}\n{log}").into());
+        }
+        Ok(())
+    }
+
+    fn server_exited(&mut self, file: &ServerFile, node: usize, how: &str) -> Step {
+        self.events.mark(Kind::Note, Some(node), self.now(), how);
+        self.kill_node(node)?;
+        self.servers[node].next_attempt = self.now() + RESTART_DELAY;
+        self.servers[node].obstacle = format!("it {how}");
+        if self.phase == Phase::Startup {
+            let (name, log) = (&self.nodes[node].name, self.servers[node].log.quote());
+            let advice = "start must stay in the foreground, and runs in the node's empty directory ($HERE is the file's)";
+            return Err(anyhow!("{name} {how} before the load began; {advice}\n{log}").into());
+        }
+        if !file.may_exit && !self.had_disk_error(node) {
+            self.blame_server(node, Validity::Invalid("crash"), &format!("crashed: it {how}"));
+        }
+        self.servers[node].final_exits += u32::from(self.phase == Phase::Recovery);
+        if self.servers[node].final_exits == FINAL_EXITS_MAX {
+            self.servers[node].is_abandoned = true;
+            self.blame_server(
+                node,
+                Validity::Invalid("crash"),
+                &format!("keeps exiting after the last fault: it {how}"),
+            );
+        }
+        Ok(())
+    }
+
+    fn give_up(&mut self, node: usize) -> Step {
+        self.kill_node(node)?;
+        let server = &mut self.servers[node];
+        server.is_abandoned = true;
+        let seconds = self.program.init_timeout.as_secs_f64();
+        let what = format!("was not ready within {seconds} s (--init-timeout): {}", server.obstacle);
+        if self.phase == Phase::Startup {
+            let logs = [server.log.quote(), self.nodes[node].log.quote()].join("\n");
+            return Err(anyhow!("{} {what}\n{}", self.nodes[node].name, logs.trim()).into());
+        }
+        self.blame_server(node, Validity::Unknown, &format!("did not recover; it {what}"));
+        Ok(())
+    }
+
+    /// Keeps the first of the worst failures. It becomes the verdict unless the history has a violation.
+    fn blame_server(&mut self, node: usize, validity: Validity, what: &str) {
+        let verdict = Verdict::new(validity, format!("{} {what}", self.nodes[node].name));
+        if self.server_failure.as_ref().is_none_or(|first| verdict.is_invalid() && !first.is_invalid()) {
+            self.server_failure =
+                Some(Verdict { at: Some(self.now()), evidence: self.servers[node].log.quote(), ..verdict });
+        }
+    }
+}
