@@ -129,17 +129,22 @@ year protocol="raft" days="365":
 mutants protocol="raft":
     cargo run --release -p synod-cli --features mutants -- simulate mutants --protocol {{protocol}} --into docs/simulator/mutants-{{protocol}}.md
 
-# How soon `synod test` finds the planted bugs of the example nodes (docs/figures/).
+# How soon `synod test` finds the planted bugs of the example nodes (docs/evidence/test.md).
 test-bugs filter="":
     cargo build --release
     examples/nodes/test.sh target/release/synod bugs {{filter}}
 
-# The correct example nodes, 100 seeds each under all faults (docs/figures/).
+# The correct example nodes, 100 seeds each under all faults (docs/evidence/test.md).
 test-seeds filter="":
     cargo build --release
     examples/nodes/test.sh target/release/synod correct {{filter}}
 
-# Messages a second that `synod test` routes among five nodes (docs/figures/).
+# etcd, Redis, NATS and Synod under partitions and power loss (docs/evidence/test.md).
+test-servers filter="":
+    cargo build -p synod-cli --features mutants
+    examples/servers/test.sh target/debug/synod {{quote(filter)}}
+
+# Messages a second that `synod test` routes among five nodes (docs/evidence/test.md).
 bench-routing:
     cargo build --release -p synod-cli -p synod-harness --bin synod --example relay
     target/release/synod test -w echo --bin target/release/examples/relay --time-limit 10 --store target/store

@@ -17,6 +17,9 @@ run() {
   [ "$status" = "$1" ] || { failed=1; tail -n 30 "$store/output"; }
 }
 
+# Raft needs time for several elections, and clients that are not all waiting for an isolated leader.
+raft=(--time-limit=20 --nemesis-interval=3 --concurrency=6n --rate=30 --latency=10 --recovery-time=10 --jobs=3)
+
 case $mode in
   bugs)
     run 1 broadcast broadcast partition forward-once
@@ -29,12 +32,17 @@ case $mode in
     run 1 lin-kv lease pause trust-renewal --concurrency=30n
     run 1 kafka kafka none blind-append
     run 1 txn-list-append transactions none cached-read
+    for bug in skip-previous-term commit-old-term commit-minority vote-any-log vote-twice obey-old-leader always-truncate \
+      forget-log local-read; do
+      run 1 lin-kv raft leader,kill,reorder $bug "${raft[@]}"
+    done
     ;;
   correct)
     run 0 broadcast broadcast all
     run 0 pn-counter counter all
     run 0 unique-ids unique_ids all
     run 0 lin-kv paxos all --recovery-time=10
+    run 0 lin-kv raft all,power "${raft[@]}"
     run 0 lin-kv lease all
     run 0 kafka kafka all
     run 0 txn-list-append transactions all

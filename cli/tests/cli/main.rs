@@ -48,6 +48,10 @@ mod survivors;
 mod test_cluster;
 #[cfg(feature = "lab")]
 mod test_nodes;
+#[cfg(feature = "lab")]
+mod test_referee;
+#[cfg(all(feature = "lab", target_os = "linux"))]
+mod test_servers;
 mod tls;
 mod traces;
 mod transcripts;

@@ -27,19 +27,28 @@ static PATH: LazyLock<String> = LazyLock::new(|| {
     String::from_utf8(output.stdout).expect("a path")
 });
 
-/// A directory for runs, with links to the `examples` and to the node `bad`.
-struct Sandbox(TempDir);
+/// A directory for runs, with links to the `examples`, the `servers`, the `fixtures` and the node `bad`.
+pub(crate) struct Sandbox(TempDir);
 
 impl Sandbox {
-    fn new() -> Sandbox {
+    pub(crate) fn new() -> Sandbox {
         let directory = tempfile::tempdir().expect("a directory");
-        symlink(root().join("examples/nodes"), directory.path().join("examples")).expect("a link");
-        symlink(root().join("cli/tests/fixtures/misbehaving.py"), directory.path().join("bad"))
-            .expect("a link");
+        for (target, name) in [
+            ("examples/nodes", "examples"),
+            ("examples/servers", "servers"),
+            ("cli/tests/fixtures", "fixtures"),
+            ("cli/tests/fixtures/misbehaving.py", "bad"),
+        ] {
+            symlink(root().join(target), directory.path().join(name)).expect("a link");
+        }
         Sandbox(directory)
     }
 
-    fn command(&self, arguments: &str) -> Command {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    pub(crate) fn command(&self, arguments: &str) -> Command {
         let mut command = Command::new(SYNOD);
         command.args(["test", "--init-timeout", "60"]).args(arguments.split_whitespace());
         command.current_dir(self.0.path()).env("PATH", &*PATH).env("PYTHONDONTWRITEBYTECODE", "1");
@@ -47,13 +56,13 @@ impl Sandbox {
     }
 
     /// The exit status, and standard output followed by standard error.
-    fn text(&self, arguments: &str) -> (Option<i32>, String) {
+    pub(crate) fn text(&self, arguments: &str) -> (Option<i32>, String) {
         let output = self.command(arguments).output().expect("it runs");
         (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
     }
 
     /// The results of the last run, which agree with the exit status.
-    fn json(&self, arguments: &str) -> Value {
+    pub(crate) fn json(&self, arguments: &str) -> Value {
         let (status, text) = self.text(&format!("--json {arguments}"));
         let last =
             text.lines().rfind(|line| line.starts_with('{')).unwrap_or_else(|| panic!("{arguments}: {text}"));
@@ -63,12 +72,12 @@ impl Sandbox {
         results
     }
 
-    fn read(&self, file: &str) -> String {
+    pub(crate) fn read(&self, file: &str) -> String {
         fs::read_to_string(self.0.path().join("store/latest").join(file)).expect(file)
     }
 }
 
-fn side_by_side<T: Sync>(cases: &[T], test: impl Fn(&Sandbox, &T) + Sync) {
+pub(crate) fn side_by_side<T: Sync>(cases: &[T], test: impl Fn(&Sandbox, &T) + Sync) {
     std::thread::scope(|scope| {
         for case in cases {
             scope.spawn(|| test(&Sandbox::new(), case));
@@ -119,6 +128,13 @@ fn planted_bugs_are_found() {
             "delayed",
             "not linearizable",
         ),
+        (
+            "lin-kv",
+            "raft.py commit-minority --node-count 3",
+            "leader@0.8+9:mid-write",
+            "",
+            "not linearizable",
+        ),
         ("kafka", "kafka.py blind-append --latency 20", "none", "", "Kafka"),
         ("txn-list-append", "transactions.py cached-read", "none", "", "strict serializable"),
     ];
@@ -139,7 +155,7 @@ fn planted_bugs_are_found() {
 /// The tutorial's first program loses messages in a partition, and its second one does not.
 #[test]
 fn the_tutorial_is_true() {
-    let tutorial = fs::read_to_string(root().join("docs/test-tutorial.md")).expect("the tutorial");
+    let tutorial = fs::read_to_string(root().join("docs/reference/test-tutorial.md")).expect("the tutorial");
     let programs = tutorial.split("```python\n").skip(1).filter_map(|rest| rest.split("```").next());
     let cases: Vec<(&str, bool)> = programs.zip([false, true]).collect();
     assert_eq!(cases.len(), 2);

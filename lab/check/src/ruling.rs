@@ -85,10 +85,14 @@ impl Ruling {
                     algorithm: String::new(),
                     elapsed: Duration::ZERO,
                 };
+                ruling.operations.clone_from(&evidence.operations);
                 let explanation = match requirement {
                     Requirement::Level(level) if recording.has_model() => {
                         ruling.sentence =
                             format!("not {title}: {}", explain::headline(history, level, evidence));
+                        if let Some(narrowed) = explain::piece::narrowed(history, level, evidence) {
+                            ruling.operations = narrowed.operations;
+                        }
                         ruling.report = Some(report_of(history, vec![finding(level)]));
                         explain::explain(history, &finding(level))
                     }
@@ -100,7 +104,6 @@ impl Ruling {
                 // The first line repeats the sentence.
                 let lines = explanation.lines().skip(1).map(|line| line.strip_prefix("  ").unwrap_or(line));
                 ruling.explanation = lines.collect::<Vec<_>>().join("\n");
-                ruling.operations.clone_from(&evidence.operations);
             }
         }
         ruling

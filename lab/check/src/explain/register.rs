@@ -51,6 +51,7 @@ pub(super) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Opt
         .or_else(|| register.stale(&observations, suspects))
         .or_else(|| observations.iter().find_map(|one| register.replaced_twice(one, &observations)))
         .or_else(|| observations.iter().find_map(|observation| register.impossible_source(observation)))
+        .or_else(|| suspects.iter().find_map(|&suspect| register.wrongly_refused(suspect)))
 }
 
 /// The same, for stale reads only.
@@ -119,6 +120,26 @@ impl Register<'_> {
 
     fn assignment(&self, operation: u32, value: Value) -> String {
         words::assignment(self.history, self.of(operation).key, value)
+    }
+
+    /// A compare-and-set that found another value, although no write can have replaced the expected one.
+    fn wrongly_refused(&self, cas: u32) -> Option<Description> {
+        let (Call::Cas { expected, .. }, Some(Reply::Flag(false))) =
+            (&self.of(cas).call, self.of(cas).reply())
+        else {
+            return None;
+        };
+        let write = self.writers(*expected).filter(|&write| self.precedes(write, cas)).last()?;
+        let mut rivals =
+            self.all().filter(|&i| self.of(i).value_written().is_some_and(|value| value != *expected));
+        rivals.all(|rival| self.precedes(rival, write) || self.precedes(cas, rival)).then(|| {
+            let [refusal, cause] = [cas, write].map(|i| words::clause(self.history, i));
+            Description::new(
+                format!("{refusal} after {cause}, with no other write in between"),
+                vec![write, cas],
+                Vec::new(),
+            )
+        })
     }
 
     /// What the suspects saw, in order of completion.

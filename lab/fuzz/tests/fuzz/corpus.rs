@@ -20,11 +20,12 @@ const STORAGE: [(&str, Entry); 4] = [
     ("backup", backup::object),
 ];
 
-const MESSAGES: [(&str, Entry); 5] = [
+const MESSAGES: [(&str, Entry); 6] = [
     ("packet", messages::packet),
     ("record", messages::record),
     ("op", messages::op),
     ("protobuf", messages::protobuf),
+    ("node_frame", nodes::frame),
     ("node_message", nodes::line),
 ];
 

@@ -32,7 +32,7 @@ struct Process {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     Down,
-    /// Its server runs, but its client does not yet.
+    /// Its server runs, but is not ready, or its client has failed.
     Booting,
     /// It has been sent `init`.
     Starting,

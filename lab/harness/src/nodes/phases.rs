@@ -10,7 +10,7 @@ use super::node::{Node, Stage};
 use super::run::{Phase, Run, Step};
 use crate::events::Kind;
 use crate::outcome::Figure;
-use crate::workloads::FinalReaders;
+use crate::workloads::{Conditions, FinalReaders};
 
 /// How often a final read is tried.
 const FINAL_ATTEMPTS: u32 = 3;
@@ -37,6 +37,16 @@ const SPARE_ROUNDS: usize = 30;
 const LOW_RATE: f64 = 0.8;
 const BUSY_SHARE: f64 = 0.25;
 
+/// By what factor a busy machine may extend the `--recovery-time` of `synod test`.
+const RECOVERY_STRETCH_MAX: u32 = 3;
+
+/// After servers have taken this long to restart, the history so far is checked.
+const SLOW_RESTART: Duration = Duration::from_secs(10);
+
+/// The end of a recovery time, on the clock of timeouts and at the latest.
+#[derive(Clone, Copy)]
+struct Deadline(Duration, Duration);
+
 impl Run<'_> {
     /// Runs all phases. Returns why the run shows too little, if it does.
     pub(super) fn execute(&mut self) -> Step<Option<String>> {
@@ -55,12 +65,15 @@ impl Run<'_> {
         self.phase = Phase::Recovery;
         self.recovery.load_ended = self.now();
         self.events.mark(Kind::Note, None, self.now(), "the load and all faults end");
+        if self.is_lost_already()? {
+            return Ok(None);
+        }
         self.settle()?;
         if self.history.operations == 0 {
             return Ok(None);
         }
         let readers = self.program.workload.final_readers();
-        let deadline = self.timeout_clock() + self.program.recovery_time;
+        let deadline = self.recovery_deadline();
         if readers == FinalReaders::None {
             self.exercise_restarted_nodes()?;
         }
@@ -73,8 +86,8 @@ impl Run<'_> {
         if readers == FinalReaders::None {
             return Ok(unrecovered);
         }
-        let converged = self.timeout_clock() + self.program.recovery_time;
-        while !self.program.workload.is_linearizable_register() && self.timeout_clock() < converged {
+        let converged = self.recovery_deadline();
+        while !self.program.workload.is_linearizable_register() && !self.has_passed(converged) {
             self.turn(Duration::MAX)?;
         }
         self.events.mark(Kind::Note, None, self.now(), "the final reads start");
@@ -104,12 +117,48 @@ impl Run<'_> {
             Some(Figure { name: "load", lines, json: json!({"per_second": rate, "cpu_wait": busy}) });
     }
 
+    fn recovery_deadline(&self) -> Deadline {
+        let time = self.program.recovery_time;
+        Deadline(self.timeout_clock() + time, self.now() + time * RECOVERY_STRETCH_MAX)
+    }
+
+    fn has_passed(&self, deadline: Deadline) -> bool {
+        self.timeout_clock() >= deadline.0 || self.now() >= deadline.1
+    }
+
+    /// A server that has lost data often cannot rejoin. If the others show the loss, the wait for it would add nothing.
+    fn is_lost_already(&mut self) -> Step<bool> {
+        let end = self.now() + SLOW_RESTART;
+        while !self.is_settled() && self.now() < end {
+            self.turn(end)?;
+        }
+        if self.is_settled() || self.servers.is_empty() || !self.program.workload.is_linearizable_register() {
+            return Ok(false);
+        }
+        let end = self.now() + CLOSING_ROUNDS.1;
+        while self.now() < end && self.program.rate > 0.0 {
+            self.send_next(|_| true)?;
+            self.turn(end)?;
+        }
+        self.history.flush()?;
+        let conditions = Conditions { nodes_were_stopped: true, final_reads_are_complete: false };
+        Ok(self.history.operations > 0
+            && self
+                .program
+                .workload
+                .check(&self.history.path, &self.trial.directory, conditions)?
+                .is_invalid())
+    }
+
+    fn is_settled(&self) -> bool {
+        self.clients.are_idle()
+            && (0..self.nodes.len())
+                .all(|node| self.nodes[node].stage == Stage::Ready || self.is_abandoned(node))
+    }
+
     /// Waits until all nodes are ready and no request is in flight. Timeouts bound the wait.
     fn settle(&mut self) -> Step {
-        while !self.clients.are_idle()
-            || (0..self.nodes.len())
-                .any(|node| self.nodes[node].stage != Stage::Ready && !self.is_abandoned(node))
-        {
+        while !self.is_settled() {
             self.turn(Duration::MAX)?;
         }
         Ok(())
@@ -170,11 +219,11 @@ impl Run<'_> {
     }
 
     /// Sends requests until all that failed under faults, or has never succeeded, works.
-    fn await_recovery(&mut self, deadline: Duration) -> Step {
+    fn await_recovery(&mut self, deadline: Deadline) -> Step {
         for round in 0.. {
             let lacks_success = self.history.tallies.values().any(|tally| tally.ok == 0);
             let is_late =
-                self.timeout_clock() >= deadline && (self.recovery.has_failures() || round >= SPARE_ROUNDS);
+                self.has_passed(deadline) && (self.recovery.has_failures() || round >= SPARE_ROUNDS);
             if is_late || !(lacks_success || self.recovery.is_open()) {
                 break;
             }
@@ -194,11 +243,11 @@ impl Run<'_> {
     }
 
     /// A timeout under faults is normal. A node whose last request timed out now gets more, to show that it is alive.
-    fn probe_unresponsive_nodes(&mut self, deadline: Duration) -> Step {
+    fn probe_unresponsive_nodes(&mut self, deadline: Deadline) -> Step {
         let start = self.now();
         loop {
             self.send_round(|node| node.unanswered.is_some())?;
-            if self.timeout_clock() >= deadline || self.nodes.iter().all(|node| node.unanswered.is_none()) {
+            if self.has_passed(deadline) || self.nodes.iter().all(|node| node.unanswered.is_none()) {
                 break;
             }
             self.turn(Duration::MAX)?;

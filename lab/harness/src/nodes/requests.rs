@@ -179,10 +179,11 @@ impl Run<'_> {
         let Some(pending) = self.clients.all[node].pending.take() else { return Ok(()) };
         if let Completion::Failed(error) | Completion::Unknown(error) = completion {
             let what = format!("answered {} with {error}", pending.request.kind);
-            return match self.program.server {
-                Some(_) => self.restart_client(node, &what),
-                None => Err(self.misbehaved(node, "protocol", &what)),
-            };
+            if self.servers.is_empty() {
+                return Err(self.misbehaved(node, "protocol", &what));
+            }
+            self.retry_init(node, &what);
+            return Ok(());
         }
         // Many nodes that start at once slow each other down, so each success extends the wait for the others.
         let deadline = self.timeout_clock() + self.program.init_timeout;

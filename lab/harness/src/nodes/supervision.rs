@@ -68,23 +68,29 @@ impl Run<'_> {
             server.obstacle = missing;
             return Ok(());
         }
-        if !server.obstacle.starts_with("its client") {
+        if self.nodes[node].pid().is_none() {
             server.obstacle =
                 "its client has not answered init (flush standard output after each message)".into();
+            let command = self.shell(self.nodes.len(), &file.client, node)?;
+            self.nodes[node].start(command, None, self.poll.registry(), node)?;
         }
-        let command = self.shell(self.nodes.len(), &file.client, node)?;
-        self.nodes[node].start(command, None, self.poll.registry(), node)?;
+        self.nodes[node].stage = Stage::Starting;
         self.send_init(node)
     }
 
-    /// Replaces a client, and with it its connections. `what` continues a sentence that starts with "its client".
+    /// Sends `init` again after a while. `what` continues a sentence that starts with "its client".
+    pub(super) fn retry_init(&mut self, node: usize, what: &str) {
+        self.nodes[node].stage = Stage::Booting;
+        self.servers[node].obstacle = format!("its client {what}");
+        self.servers[node].next_attempt = self.now() + RESTART_DELAY;
+    }
+
+    /// Replaces a client, and with it its connections.
     pub(super) fn restart_client(&mut self, node: usize, what: &str) -> Step {
         self.events.mark(Kind::Note, Some(node), self.now(), &format!("its client {what}, and is restarted"));
         self.finish_logs(node)?;
         self.nodes[node].kill();
-        self.nodes[node].stage = Stage::Booting;
-        self.servers[node].obstacle = format!("its client {what}");
-        self.servers[node].next_attempt = self.now() + RESTART_DELAY;
+        self.retry_init(node, what);
         self.disconnect(node, &format!("no reply: the client {what}")).map(drop)
     }
 

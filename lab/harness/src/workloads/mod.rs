@@ -174,6 +174,18 @@ impl Options {
         if self.models.iter().any(ConsistencyModel::is_isolation_level) {
             recording.judge_as_transactions();
         }
+        // Violations that need no failed comparison are faster to find and easier to explain.
+        if self.is_linearizable_register() {
+            let mut plain = recording.clone();
+            plain
+                .history
+                .operations
+                .retain(|it| it.reply() != Some(&synod_check::history::Reply::Flag(false)));
+            let verdict = judge(&plain, Requirement::Level(Level::Linearizable), directory)?;
+            if verdict.is_invalid() {
+                return Ok(verdict);
+            }
+        }
         let level = |level| judge(&recording, Requirement::Level(level), directory);
         let guarantee = |guarantee| judge(&recording, Requirement::Guarantee(guarantee), directory);
         match self.name {

@@ -77,3 +77,17 @@ fn a_later_member_knows_the_others() {
     let expected = [&format!("--initial-cluster={peers}"), "--initial-cluster-state=existing", "--last"];
     assert!(added.flags().ends_with(&expected.map(str::to_owned)), "{:?}", added.flags());
 }
+
+/// Grandchildren that compete for one CPU count as waiting, although the process itself sleeps.
+#[test]
+fn the_waits_of_descendants_are_measured() {
+    let script = r#"cpu=$(taskset -cp $$ | grep -o '[0-9]*$'); for _ in 1 2 3; do taskset -c $cpu sh -c 'while :; do :; done' & done; wait"#;
+    let process = synod_rig::Process::spawn(std::process::Command::new("sh").args(["-c", script])).unwrap();
+    let (start, mut wait) = (std::time::Instant::now(), synod_rig::CpuWait::default());
+    let is_measured = synod_rig::wait_for("half of the time to count as waiting", || {
+        wait.sample(start.elapsed(), [process.id()].into_iter());
+        assert!(wait.total() < start.elapsed());
+        (wait.total().as_millis() > 200 && wait.total() > start.elapsed() / 2).then_some(())
+    });
+    is_measured.unwrap();
+}

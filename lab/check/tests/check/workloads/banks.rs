@@ -8,7 +8,7 @@ use synod_check::budget::Budget;
 use synod_check::guarantees::Guarantee;
 use synod_check::verdict::Verdict;
 
-use super::{events, holds, read, verdict};
+use super::{events, holds, read, verdict, verdict_on};
 
 const TRANSFER: &str = "0 transfer {:from 1, :to 2, :amount 6}";
 
@@ -39,6 +39,23 @@ fn the_odd_total_is_accused() {
     let operations = ["4 read nil -> {1 9}", "5 read nil -> {1 6}", TRANSFER, "5 read nil -> {2 6}"];
     let sentence = "process 4 read balances with a total of 9, but process 5 read a total of 6";
     assert_eq!([verdict(&operations, "bank"), verdict(&operations, "snapshot-isolation")], [sentence; 2]);
+}
+
+/// A read before all transfers has the right total, however many disagree, unless another is declared.
+#[test]
+fn the_initial_or_declared_total_is_right() {
+    let mut recording =
+        read(&events(&["4 read nil -> {1 9}", TRANSFER, "5 read nil -> {1 3}", "6 read nil -> {1 3}"]));
+    assert!(verdict_on(&recording, "bank").starts_with("process 5 read balances with a total of 3"));
+    recording.set_total(3);
+    for name in ["bank", "serializable"] {
+        assert_eq!(
+            verdict_on(&recording, name),
+            "process 4 read balances with a total of 9, but the bank has 3"
+        );
+    }
+    let stale = verdict(&["4 read nil -> {1 9}", TRANSFER, "5 read nil -> {1 9}"], "linearizable");
+    assert!(stale.starts_with("process 5 read {1: 9}"), "{stale}");
 }
 
 /// Correct banks are proved linearizable, whether timeouts are rare or the rule.

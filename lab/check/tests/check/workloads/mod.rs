@@ -8,6 +8,7 @@ mod logs;
 mod syntaxes;
 
 use synod_check::assessment::{Assessment, Recording, Requirement};
+use synod_check::bracket::Bracket;
 use synod_check::budget::Budget;
 use synod_check::formats::Reader;
 use synod_check::verdict::Verdict;
@@ -107,4 +108,29 @@ fn nothing_holds_if_nothing_succeeded() {
         let refusing = read(&events(&[&format!("0 {operation} -> fail")]));
         assert_eq!(holds(&refusing, "linearizable"), None, "{operation}");
     }
+}
+
+/// A history without reads, writes or final reads, or whose replies are not those of its calls, meets no requirement.
+#[test]
+fn too_little_is_not_a_pass() {
+    let (no_read, no_write) = ("1 read nil -> fail", "1 write 5 -> fail");
+    for (operations, name) in [
+        (&["0 write 1", no_read, no_read, no_read][..], "linearizable"),
+        (&["0 read nil", no_write, no_write, no_write], "sequential"),
+        (&["0 read nil -> 0", "0 add 2", "1 read! nil -> info"], "eventual"),
+        (&["0 txn [[:append 1 1] [:r 2 nil]] -> [[:append 1 1] [:r 3 []]]"], "serializable"),
+        (&["0 txn [[:w 1 1]] -> [[:w 1 2]]"], "read-committed"),
+    ] {
+        assert_eq!(holds(&read(&events(operations)), name), None, "{operations:?}");
+    }
+}
+
+/// A level of Elle's is decided by those around it.
+#[test]
+fn elles_levels_are_bracketed() {
+    let recording = read(&events(&["0 txn [[:append 7 1]]", "0 txn [[:r 7 nil]] -> [[:r 7 []]]"]));
+    let assessment = Assessment::of(&recording, &Budget::default());
+    let names = ["strong-snapshot-isolation", ":Cursor_Stability", "strong-read-committed"];
+    let verdicts = names.map(|name| Bracket::by_name(name).unwrap().decided(&assessment).0);
+    assert_eq!(verdicts, [Some(false), Some(true), None]);
 }
