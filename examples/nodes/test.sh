@@ -14,11 +14,12 @@ run() {
   "$synod" test -w "$2" --bin "$here/$3.py" --nemesis "$4" --node-count 3 --concurrency 2n --rate 50 --time-limit 5 \
     --recovery-time 3 --seed 1 --seeds 100 --store "$store" "${@:5}" >"$store/output" || status=$?
   echo "$3 ${5:-} ($2, $4): $((SECONDS - start)) s; $(grep '^100 seeds' "$store/output" | sed 's/\. Seed.*//; s/ (--keep.*//')"
+  grep '^Invalid' "$store/output" | cut -c1-120 | sed 's/^/  /' || true
   [ "$status" = "$1" ] || { failed=1; tail -n 30 "$store/output"; }
 }
 
 # Raft needs time for several elections, and clients that are not all waiting for an isolated leader.
-raft=(--time-limit=20 --nemesis-interval=3 --concurrency=6n --rate=30 --latency=10 --recovery-time=10 --jobs=3)
+raft=(--time-limit=20 --nemesis-interval=3 --concurrency=6n --rate=30 --latency=10 --recovery-time=10 --jobs=1)
 
 case $mode in
   bugs)

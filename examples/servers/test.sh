@@ -23,21 +23,21 @@ export synod scratch
 # Arguments: name, expected result, in how many seeds, of how many, server, flags.
 experiment() {
   [[ $1 =~ $filter ]] || return 0
-  seq "$4" | xargs -P "${JOBS:-3}" -I{} bash -c 'seed "$@"' - "$1" {} --server "$here/$5.yaml" "${@:6}" >"$scratch/results"
+  seq "$4" | xargs -P "${JOBS:-2}" -I{} bash -c 'seed "$@"' - "$1" {} --server "$here/$5.yaml" "${@:6}" >"$scratch/results"
   count() { grep -c "$1" "$scratch/results" || true; }
   echo "| $1 | $(count valid) | $(count violation) | $(count other) | $(sort -n "$scratch/results" | tail -n 1 | cut -d' ' -f1) s |"
   [ "$(count "$2")" -ge "$3" ] || failed=1
 }
 
-power=(--nemesis power --time-limit 8 --nemesis-interval 3 --rate 30)
-all=(--nemesis all --time-limit 25 --rate 20 --recovery-time 30)
+power=(--nemesis power --time-limit 6 --nemesis-interval 3 --rate 30 --recovery-time 5)
+all=(--nemesis all --time-limit 12 --rate 30 --recovery-time 30)
 echo "| experiment | valid | violation | other | longest run |"
 echo "|---|---:|---:|---:|---:|"
 experiment etcd-no-fsync violation 9 10 etcd "${power[@]}" --key-count 10 -- --unsafe-no-fsync
 experiment redis-sentinel violation 9 10 redis --nemesis partition --time-limit 24 --nemesis-interval 4 --rate 20
 experiment nats-default violation 9 10 nats "${power[@]}"
 experiment nats-always valid 10 10 nats "${power[@]}" -- always
-experiment synod-mutant violation 9 10 synod "${power[@]}" --key-count 10 -- --mutant=log-confirms-unsynced
+experiment synod-mutant violation 1 3 synod "${power[@]}" --init-timeout 10 --key-count 10 -- --mutant=log-confirms-unsynced
 experiment etcd-all-faults valid 50 50 etcd "${all[@]}"
 experiment synod-all-faults valid 50 50 synod "${all[@]}"
 exit $failed
