@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test.sh SYNOD [FILTER]: runs the example servers under faults, and prints a table row for each experiment whose name
-# matches. Fails if a result is not the expected one. JOBS runs share the machine; their files stay in STORE if it is set.
+# matches. Fails if a result is not the expected one. JOBS runs share the machine; their reports stay in STORE if it is set.
 # It needs etcd, redis-server, nats-server 2.10, and for the mutant a synod with the feature `mutants`.
 set -euo pipefail
 synod=${1:?the synod program} filter=${2:-}
@@ -10,11 +10,13 @@ trap 'rm -rf "$scratch"' EXIT
 # Prints the seconds and the result of one seed.
 seed() {
   local start=$SECONDS result
-  case $("$synod" test --json --store "${STORE:-$scratch}/$1" --seed "${@:2}" 2>"$scratch/log-$2") in
+  case $("$synod" test --json --store "${STORE:-$scratch}/$1-$2" --seed "${@:2}" 2>"$scratch/log-$2") in
     *'"valid":true'*) result=valid ;;
     *'"failure":"consistency"'*) result=violation ;;
     *) result=other; grep -E '^(Invalid|Unknown|synod test):' "$scratch/log-$2" | sed "s/^/$1, seed $2: /" >&2 ;;
   esac
+  # etcd preallocates 128 MB on each node.
+  rm -rf "${STORE:-$scratch}/$1-$2"/*/*/data
   echo "$((SECONDS - start)) $result"
 }
 export -f seed

@@ -116,9 +116,9 @@ fn without_namespaces_some_faults_remain() {
     }
     let sandbox = Sandbox::new();
     describe(&sandbox, SET);
-    for (fault, status) in [("partition", 2), ("power", 0)] {
+    for (fault, status) in [("partition@1+1", 2), ("power@1.9+0.1:ack", 0)] {
         let mut command = Command::new("unshare");
-        command.args(["-U", SYNOD, "test", "--nemesis", fault]).args(LOAD.split(' '));
+        command.args(["-U", SYNOD, "test", "--schedule", fault]).args(LOAD.split(' '));
         let output = command.current_dir(sandbox.path("")).output().expect("it runs");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         assert!(
@@ -178,6 +178,15 @@ fn mistakes_are_explained() {
             "client of n1 exited with status 7",
         ),
         ("client:", "client: echo hello;", "", 2, "the client of n1 printed a line that is not JSON"),
+        ("start:", "start: cd \"$HERE\";", "--schedule power@1+0.1", 3, "but a node wrote to"),
+        ("start:", "start: \"env\"", "", 2, "below `start: |`"),
+        (
+            "nodes: 1",
+            "",
+            "--node-count 1 --schedule disk-error@0+9",
+            3,
+            "no write succeeded before the last fault ended",
+        ),
         ("start:", "start: mkdir once &&", "--schedule kill@0+0.1", 1, "n1 crashed: it exited with status 1"),
     ];
     side_by_side(&cases, |sandbox, (right, wrong, flags, expected, cause)| {

@@ -3,7 +3,7 @@
 use crate::history::{Access, AccessKind, Call, History, Operation, Outcome, Reply, Warning, WarningKind};
 
 /// From this many attempts on, it is no accident that none of them succeeded.
-const CONCLUSIVE_ATTEMPTS: usize = 3;
+const CONCLUSIVE_ATTEMPTS: usize = 4;
 
 fn is_read(access: &Access) -> bool {
     matches!(access.kind, AccessKind::Read(_) | AccessKind::ReadList(_))

@@ -8,6 +8,7 @@ use synod_rig::disk::{Activity, Condition, Disk, Failing};
 use super::nemesis::Armed;
 use super::run::{Run, Step};
 use crate::events::Kind;
+use crate::outcome::{Validity, Verdict};
 use crate::schedule::{Aim, FaultKind};
 
 /// The range of the time that a `slow-disk` fault adds to each sync.
@@ -67,22 +68,38 @@ impl Run<'_> {
         let loss = disk.lose_power(&mut fault.rng);
         let loss =
             loss.with_context(|| format!("cannot roll back the files of {}", self.nodes[node].name))?;
+        fault.report.to = fault.report.to.max(now);
         fault.loss.writes += loss.writes;
         fault.loss.names += loss.names;
         loss.details.iter().for_each(|line| self.events.mark(Kind::Fault, Some(node), now, line));
         Ok(())
     }
 
-    /// Says so if disk faults could not do their work.
+    fn disk_activities(&self) -> impl Iterator<Item = Activity> {
+        self.nodes.iter().filter_map(|node| node.disk.as_ref()).map(Disk::activity)
+    }
+
+    /// Says so if disk faults could not do all their work.
     pub(super) fn disk_warning(&self) -> Option<String> {
-        let all: Vec<Activity> =
-            self.nodes.iter().filter_map(|node| node.disk.as_ref()).map(Disk::activity).collect();
-        if let Some(reason) = all.iter().find_map(|activity| activity.untracked.as_ref()) {
+        const REACH: &str = "disk faults reach only a node's directory ($SYNOD_DATA_DIR)";
+        if let Some(file) = self.disk_activities().find_map(|activity| activity.outside) {
+            return Some(format!("{REACH}, but a node wrote to {}", file.display()));
+        }
+        if let Some(reason) = self.disk_activities().find_map(|activity| activity.untracked) {
             return Some(format!("some unsynced changes were treated as synced: {reason}"));
         }
-        (!all.is_empty() && all.iter().all(|activity| activity.writes == 0)).then(|| {
-            "no node wrote to its directory ($SYNOD_DATA_DIR), and disk faults reach no other files"
-                .to_owned()
-        })
+        self.missed_all_files().then(|| format!("{REACH}, and no node wrote there"))
+    }
+
+    fn missed_all_files(&self) -> bool {
+        self.disk_activities().map(|activity| activity.writes).max() == Some(0)
+    }
+
+    /// Data that was kept elsewhere has not been tested. Only a Maelstrom node can do without files, by using services.
+    pub(super) fn disk_objection(&self) -> Option<Verdict> {
+        let has_files =
+            !self.servers.is_empty() || self.disk_activities().any(|activity| activity.outside.is_some());
+        let reason = self.disk_warning().filter(|_| has_files && self.missed_all_files())?;
+        Some(Verdict::new(Validity::Unknown, reason))
     }
 }

@@ -103,7 +103,7 @@ impl Run<'_> {
         // The intervals between requests are random, so a short run may fall short by chance.
         if sent + 2.0 * sent.sqrt() < LOW_RATE * wanted * duration.as_secs_f64() {
             self.warnings.push(format!(
-                "the clients reached {rate:.1} requests a second instead of --rate {wanted}, because nodes were slow or down; \
+                "the clients reached {rate:.1} requests a second instead of --rate {wanted}, because replies were slow or nodes down; \
                  figures per operation are too high. More clients (--concurrency) may help"
             ));
         }

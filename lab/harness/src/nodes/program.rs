@@ -22,6 +22,8 @@ pub(crate) struct Program {
     pub(super) server: Option<ServerFile>,
     /// Why the servers cannot have namespaces.
     pub(super) without_namespaces: Option<String>,
+    /// Servers preallocate large files, so the data of many valid runs would fill the disk.
+    pub(super) discards_valid_data: bool,
     /// The faults of `--nemesis all`.
     pub(super) fault_kinds: Vec<FaultKind>,
     pub(super) arguments: Vec<OsString>,
@@ -91,6 +93,7 @@ impl Program {
         Ok(Program {
             path: args.bin.as_deref().map(locate).transpose()?.unwrap_or_default(),
             without_namespaces: None,
+            discards_valid_data: server.is_some() && (is_parallel || common.test_count.is_some()),
             fault_kinds: Vec::new(),
             arguments: arguments.iter().map(argument).collect(),
             clients: common.concurrency.unwrap_or(Concurrency::PerNode(1)).clients(nodes.len())?,

@@ -26,6 +26,8 @@ struct Record {
 #[derive(Default)]
 pub(super) struct Recovery {
     records: BTreeMap<Part, Record>,
+    /// When the first successful write was sent.
+    first_write: Option<Duration>,
     pub(super) faults_ended: Duration,
     pub(super) load_ended: Duration,
 }
@@ -36,6 +38,9 @@ impl Recovery {
     }
 
     pub(super) fn record(&mut self, node: usize, request: &Request, completion: &Completion, sent: Duration) {
+        if request.is_update && matches!(completion, Completion::Ok(_)) {
+            self.first_write.get_or_insert(sent);
+        }
         let is_refused = matches!(completion, Completion::Mismatch(..));
         let parts = [
             Some(Part::Node(node)),
@@ -116,6 +121,13 @@ impl Recovery {
                 objection.get_or_insert(sentence);
             } else if objection.is_none() {
                 warnings.push(sentence);
+            }
+        }
+        if !self.faults_ended.is_zero() && self.first_write > Some(self.faults_ended) {
+            let sentence = "no write succeeded before the last fault ended, so the faults had no data to harm; raise --time-limit and --nemesis-interval";
+            match self.first_write > Some(self.load_ended) {
+                true => _ = objection.get_or_insert(sentence.to_owned()),
+                false => warnings.push(sentence.to_owned()),
             }
         }
         (objection, warnings)

@@ -270,9 +270,14 @@ impl Run<'_> {
                 continue;
             }
             if self.program.server.is_some()
-                && (node.stage != Stage::Ready || node.last_output < pending.sent)
+                && (node.stage != Stage::Ready
+                    || node.last_output < pending.sent
+                    || !node.strays.1.is_empty())
             {
-                let what = format!("did not answer {} in time", pending.request.kind);
+                let mut what = format!("did not answer {} in time", pending.request.kind);
+                if !node.strays.1.is_empty() {
+                    what += &format!(" (this reply matches no request: {})", node.strays.1);
+                }
                 self.restart_client(number, &what)?;
                 continue;
             }

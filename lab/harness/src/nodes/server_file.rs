@@ -53,13 +53,13 @@ impl ServerFile {
         let Some(text) = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')) else {
             bail!("it is not text in UTF-8; {EXPECTED}");
         };
-        let text = text.trim_start_matches('\u{feff}');
+        let text = text.trim_start_matches('\u{feff}').replace('\u{a0}', " ");
         ensure!(!text.trim().is_empty(), "it is empty; {EXPECTED}");
         // An invisible space after a backslash would end a command early.
         let text: String = text.lines().flat_map(|line| [line.trim_end(), "\n"]).collect();
         let file: ServerFile =
             serde_saphyr::from_str_with_options(&text, serde_saphyr::options! { with_snippet: false })
-                .map_err(|error| anyhow::anyhow!("{error}"))?;
+                .map_err(|error| explain(&error.to_string()))?;
         ensure!(!file.start.trim().is_empty(), "start is empty; give the command that runs a node");
         ensure!(!file.client.trim().is_empty(), "client is empty; give the command that runs the client");
         ensure!(
@@ -71,5 +71,16 @@ impl ServerFile {
             "nodes must be from 1 to {SERVERS_MAX}"
         );
         Ok(file)
+    }
+}
+
+/// The YAML library's message, with advice for the writer of the file.
+fn explain(message: &str) -> anyhow::Error {
+    match message.split_once(", set DuplicateKeyPolicy") {
+        Some((repeated, _)) => anyhow::anyhow!("{repeated}"),
+        None if message.contains("field") => anyhow::anyhow!("{message}"),
+        None => anyhow::anyhow!(
+            "{message}; a command with quotes or colons goes on its own line below `start: |`, indented with spaces"
+        ),
     }
 }

@@ -116,7 +116,13 @@ impl Run<'_> {
             let advice = "start must stay in the foreground, and runs in the node's empty directory ($HERE is the file's)";
             return Err(anyhow!("{name} {how} before the load began; {advice}\n{log}").into());
         }
-        if !file.may_exit && !self.had_disk_error(node) {
+        let is_interrupted =
+            |line: &String| line.contains("nterrupted system call") || line.contains("EINTR");
+        if self.nodes[node].disk.is_some() && self.servers[node].log.tail.iter().any(is_interrupted) {
+            let cause =
+                "in a run with disk faults, a signal without SA_RESTART can interrupt a call to a file";
+            self.blame_server(node, Validity::Unknown, &format!("{how} after EINTR; {cause}"));
+        } else if !file.may_exit && !self.had_disk_error(node) {
             self.blame_server(node, Validity::Invalid("crash"), &format!("crashed: it {how}"));
         }
         self.servers[node].final_exits += u32::from(self.phase == Phase::Recovery);

@@ -99,6 +99,9 @@ impl Run<'_> {
                 anyhow::bail!("the client of {}\n{}", verdict.sentence, self.nodes[node].log.quote())
             }
         };
+        if self.program.discards_valid_data && verdict.validity == Validity::Valid {
+            self.nodes.iter().for_each(|node| _ = std::fs::remove_dir_all(&node.directory));
+        }
         let (seconds, limit) = (end.as_secs_f64().max(1.0), FLOOD_RATE.max(10.0 * self.program.rate));
         for node in &self.nodes {
             let (name, rate) = (&node.name, node.sent as f64 / seconds);
@@ -117,7 +120,7 @@ impl Run<'_> {
             }
         }
         self.warnings.extend(self.workload.warning());
-        self.warnings.extend(self.disk_warning());
+        self.warnings.extend(self.disk_warning().filter(|warning| *warning != verdict.sentence));
         let hidden = self.server_failure.take().filter(|failure| failure.sentence != verdict.sentence);
         self.warnings.extend(hidden.map(|failure| failure.sentence));
         for (name, server) in self.program.nodes.iter().zip(&self.servers) {
@@ -187,6 +190,7 @@ impl Run<'_> {
             .chain(never)
             .chain(unavailable)
             .chain(incomplete)
+            .chain(self.disk_objection())
             .collect();
         objections.sort_by_key(|verdict| !verdict.is_invalid());
         if checked.validity == Validity::Valid {

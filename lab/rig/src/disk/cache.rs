@@ -37,12 +37,12 @@ struct Write {
 }
 
 /// How a program writes a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
     Buffered,
     /// Through memory, so that all of it can change at any time.
     Mapped,
-    /// With `O_SYNC`. The end of such a write cannot be seen, so the file loses nothing.
+    /// With `O_SYNC`.
     Synchronous,
 }
 
@@ -51,7 +51,9 @@ struct DirtyFile {
     file: File,
     inode: u64,
     name: PathBuf,
-    access: Access,
+    is_mapped: bool,
+    /// The last write with `O_SYNC`. It may still be in progress, so what is read there may be out of date.
+    synchronous: Range<u64>,
     writes: Vec<Write>,
     bytes: usize,
 }
@@ -100,11 +102,24 @@ impl Cache {
             let name = fs::read_link(path).unwrap_or_else(|_| path.to_owned());
             let file = File::open(path)?;
             let inode = file.metadata()?.ino();
-            self.files.push_back(DirtyFile { file, inode, name, access, writes: Vec::new(), bytes: 0 });
+            self.files.push_back(DirtyFile {
+                file,
+                inode,
+                name,
+                is_mapped: false,
+                synchronous: 0..0,
+                writes: Vec::new(),
+                bytes: 0,
+            });
         }
         let file = &mut self.files[position];
-        file.access = file.access.max(access);
-        file.record(range)?;
+        file.is_mapped |= access == Access::Mapped;
+        if access == Access::Synchronous {
+            file.sync_range(&range);
+            file.synchronous = range;
+        } else {
+            file.record(range)?;
+        }
         self.enforce_limits();
         Ok(())
     }
@@ -160,6 +175,22 @@ impl Cache {
     /// Makes a file or a directory durable, with its own name, as ext4, XFS and Btrfs do.
     pub(super) fn sync(&mut self, path: &Path, inode: u64) {
         self.files.retain_mut(|file| file.inode != inode || file.sync());
+        self.sync_name(path, inode);
+    }
+
+    /// Makes a part of a mapped file durable.
+    pub(super) fn sync_mapped(&mut self, path: &Path, range: Range<u64>) -> io::Result<()> {
+        let metadata = fs::metadata(path)?;
+        let range = range.start.min(metadata.len())..range.end.min(metadata.len());
+        if let Some(file) = self.files.iter_mut().find(|file| file.inode == metadata.ino()) {
+            file.sync_range(&range);
+            file.record(range)?;
+        }
+        self.sync_name(path, metadata.ino());
+        Ok(())
+    }
+
+    pub(super) fn sync_name(&mut self, path: &Path, inode: u64) {
         let has_one_name =
             path.symlink_metadata().is_ok_and(|it| it.ino() == inode && (it.is_dir() || it.nlink() == 1));
         let concerns = |name: &Path| !has_one_name || path.starts_with(name) || name.parent() == Some(path);
@@ -235,8 +266,9 @@ impl Removed {
 
 impl DirtyFile {
     fn record(&mut self, range: Range<u64>) -> io::Result<()> {
-        if self.access == Access::Synchronous {
-            return Ok(());
+        // To undo a truncation takes all that it removes.
+        if range.end == u64::MAX {
+            self.synchronous = 0..0;
         }
         let old_size = self.file.metadata()?.len();
         let length = (self.end_of_data(range.start..range.end.min(old_size)) - range.start) as usize;
@@ -248,7 +280,7 @@ impl DirtyFile {
         let mut old = vec![0; length];
         let read = self.file.read_at(&mut old, range.start)?;
         old.truncate(read);
-        self.writes.push(Write { range, old, old_size });
+        self.writes.extend(Write { range, old, old_size }.without(&self.synchronous));
         Ok(())
     }
 
@@ -270,7 +302,19 @@ impl DirtyFile {
     fn sync(&mut self) -> bool {
         self.writes.clear();
         self.bytes = 0;
-        self.access != Access::Buffered && self.record(0..u64::MAX).is_ok()
+        self.synchronous = 0..0;
+        self.is_mapped && self.record(0..u64::MAX).is_ok()
+    }
+
+    /// The size becomes durable with any range, so a truncation can no longer be undone.
+    fn sync_range(&mut self, range: &Range<u64>) {
+        let size = self.file.metadata().map_or(0, |metadata| metadata.len());
+        let sizes = self.writes.iter().map(|write| write.old_size).chain([size]);
+        if !sizes.is_sorted() {
+            self.writes.clear();
+        }
+        self.writes = self.writes.drain(..).flat_map(|write| write.without(range)).collect();
+        self.bytes = self.writes.iter().map(|write| write.old.len() + size_of::<Write>()).sum();
     }
 
     /// Opens it for writing, even if it has been made read-only or removed.
@@ -283,6 +327,24 @@ impl DirtyFile {
 }
 
 impl Write {
+    /// The parts of it that can still be undone when a range is durable.
+    fn without(mut self, durable: &Range<u64>) -> Vec<Write> {
+        if durable.end == u64::MAX {
+            return Vec::new();
+        }
+        self.old_size = self.old_size.max(durable.end);
+        if durable.end <= self.range.start || self.range.end <= durable.start {
+            return vec![self];
+        }
+        let position = |offset: u64| (offset - self.range.start).min(self.old.len() as u64) as usize;
+        let part = |range: Range<u64>| {
+            let old = self.old[position(range.start)..position(range.end)].to_vec();
+            Write { range, old, old_size: self.old_size }
+        };
+        let ranges = [self.range.start..durable.start, durable.end..self.range.end];
+        ranges.into_iter().filter(|range| !range.is_empty()).map(part).collect()
+    }
+
     /// A random place at which it can be torn, in a file of this size.
     fn sector_boundary(&self, size: u64, rng: &mut Rng) -> Option<u64> {
         let first = self.range.start / SECTOR_BYTES + 1;

@@ -15,10 +15,13 @@ use super::seccomp::{Notification, Rule};
 /// A call that concerns the directory. The path of an open file is its link in `/proc`.
 pub(super) enum Call {
     Write(PathBuf, Range<u64>),
-    SynchronousWrite(PathBuf),
+    SynchronousWrite(PathBuf, Range<u64>),
+    /// A write to the regular file with this name, which no fault can reach.
+    WriteOutside(PathBuf),
     Map(PathBuf),
     /// A file's name and inode.
     Sync(PathBuf, u64),
+    SyncMapped(PathBuf, Range<u64>),
     SyncAll,
     Create(PathBuf),
     Remove(PathBuf),
@@ -159,10 +162,15 @@ impl Caller<'_> {
     }
 
     fn write(&self, fd: u64, offset: u64, flags: i32, length: impl Fn() -> io::Result<u64>) -> Decoded {
-        let Some(file) = self.file(fd)? else { return Ok(None) };
+        let file = self.descriptor(fd);
         let metadata = fs::metadata(&file)?;
         if !metadata.is_file() {
             return Ok(None);
+        }
+        let name = fs::read_link(&file)?;
+        if !name.starts_with(self.root) {
+            let is_data = metadata.nlink() > 0 && name.is_absolute() && !name.starts_with("/proc");
+            return Ok(is_data.then_some(Call::WriteOutside(name)));
         }
         let info = fs::read_to_string(self.proc(format_args!("fdinfo/{}", fd as i32)))?;
         let field = |name, radix| {
@@ -170,20 +178,24 @@ impl Caller<'_> {
             u64::from_str_radix(text.trim(), radix).map_err(io::Error::other)
         };
         let mode = field("flags:", 8)? as i32;
-        if mode & libc::O_DSYNC != 0 || flags & (libc::RWF_DSYNC | libc::RWF_SYNC) != 0 {
-            return Ok(Some(Call::SynchronousWrite(file)));
-        }
         let start = match offset {
             _ if mode & libc::O_APPEND != 0 || flags & libc::RWF_APPEND != 0 => metadata.len(),
             POSITION => field("pos:", 10)?,
             offset => offset,
         };
-        Ok(Some(Call::Write(file, start..start.saturating_add(length()?))))
+        // No call writes more than 2 GiB.
+        let range = start..start.saturating_add(length()?.min(i32::MAX as u64));
+        let is_synchronous = mode & libc::O_DSYNC != 0 || flags & (libc::RWF_DSYNC | libc::RWF_SYNC) != 0;
+        Ok(Some(if is_synchronous { Call::SynchronousWrite(file, range) } else { Call::Write(file, range) }))
     }
 
     fn copy(&self, fd: u64, offset_address: u64, length: u64) -> Decoded {
         let offset = if offset_address == 0 { POSITION } else { self.words(offset_address, 1)?[0] };
-        self.write(fd, offset, 0, || Ok(length))
+        match self.write(fd, offset, 0, || Ok(length))? {
+            // The length is only an upper bound.
+            Some(Call::SynchronousWrite(file, _)) => Ok(Some(Call::SynchronousWrite(file, 0..u64::MAX))),
+            call => Ok(call),
+        }
     }
 
     fn allocate(&self, fd: u64, mode: u64, start: u64, length: u64) -> Decoded {
@@ -223,7 +235,6 @@ impl Caller<'_> {
         Ok(Some(Call::Sync(fs::read_link(&file)?, fs::metadata(&file)?.ino())))
     }
 
-    /// The sync of a part of a mapping counts for its whole file.
     fn sync_memory(&self, address: u64, length: u64) -> Decoded {
         let maps = fs::read_to_string(self.proc("maps"))?;
         let file = |line: &str| {
@@ -231,11 +242,14 @@ impl Caller<'_> {
             let range = u64::from_str_radix(start, 16).ok()?..u64::from_str_radix(end, 16).ok()?;
             let path = PathBuf::from(&line[line.find('/')?..]);
             let overlaps = range.start < address.saturating_add(length) && address < range.end;
-            (overlaps && path.starts_with(self.root)).then_some(path)
+            let first =
+                u64::from_str_radix(line.split(' ').nth(2)?, 16).ok()? + address.saturating_sub(range.start);
+            let pages = length.checked_next_multiple_of(rustix::param::page_size() as u64)?;
+            (overlaps && path.starts_with(self.root)).then_some((path, first..first.saturating_add(pages)))
         };
         Ok(match &maps.lines().filter_map(file).collect::<Vec<_>>()[..] {
             [] => None,
-            [path] if path.exists() => Some(Call::Sync(path.clone(), fs::metadata(path)?.ino())),
+            [(path, range)] if path.exists() => Some(Call::SyncMapped(path.clone(), range.clone())),
             _ => Some(Call::SyncAll),
         })
     }

@@ -117,7 +117,9 @@ impl State {
     ) {
         if let Some(new) = new {
             match calls::decode(&new, &self.root) {
-                Ok(Some(Call::Sync(..) | Call::SyncAll | Call::SynchronousWrite(_))) => {
+                Ok(Some(
+                    Call::Sync(..) | Call::SyncMapped(..) | Call::SyncAll | Call::SynchronousWrite(..),
+                )) => {
                     self.activity.syncs += 1;
                     syncs.push_back((Instant::now(), new));
                 }
@@ -150,7 +152,9 @@ impl State {
 
     fn apply(&mut self, call: Call) -> io::Result<Answer> {
         let fails = match call {
-            Call::Sync(..) | Call::SynchronousWrite(_) => self.condition.failing != Failing::Nothing,
+            Call::Sync(..) | Call::SyncMapped(..) | Call::SynchronousWrite(..) => {
+                self.condition.failing != Failing::Nothing
+            }
             Call::Write(..) => self.condition.failing == Failing::SyncsAndWrites,
             _ => false,
         };
@@ -159,18 +163,23 @@ impl State {
             return Ok(Answer::Fail(libc::EIO));
         }
         self.activity.writes +=
-            u64::from(matches!(call, Call::Write(..) | Call::SynchronousWrite(_) | Call::Map(_)));
-        let answer =
-            if matches!(call, Call::Sync(..) | Call::SyncAll) { Answer::Succeed } else { Answer::Execute };
+            u64::from(matches!(call, Call::Write(..) | Call::SynchronousWrite(..) | Call::Map(_)));
+        let answer = if matches!(call, Call::Sync(..) | Call::SyncMapped(..) | Call::SyncAll) {
+            Answer::Succeed
+        } else {
+            Answer::Execute
+        };
         match call {
             Call::Write(file, range) => self.cache.write(&file, range, Access::Buffered)?,
             Call::Map(file) => self.cache.write(&file, 0..u64::MAX, Access::Mapped)?,
-            Call::SynchronousWrite(file) => {
-                self.cache.write(&file, 0..0, Access::Synchronous)?;
-                self.cache.sync(&file.read_link()?, file.metadata()?.ino());
+            Call::SynchronousWrite(file, range) => {
+                self.cache.write(&file, range, Access::Synchronous)?;
+                self.cache.sync_name(&file.read_link()?, file.metadata()?.ino());
             }
             Call::Sync(path, inode) => self.cache.sync(&path, inode),
             Call::SyncAll | Call::IrreversibleRename => self.cache.sync_all(),
+            Call::SyncMapped(path, range) => self.cache.sync_mapped(&path, range)?,
+            Call::WriteOutside(path) => self.activity.outside = Some(path),
             Call::Create(path) => self.cache.create(path),
             Call::Remove(path) => self.cache.remove(path)?,
             Call::Rename(from, to) => self.cache.rename(from, to)?,

@@ -34,6 +34,8 @@ pub struct Activity {
     pub syncing: usize,
     /// Calls that were made to fail.
     pub errors: u64,
+    /// The last regular file outside the directory that was written.
+    pub outside: Option<std::path::PathBuf>,
     /// Why some unsynced changes could not be tracked, and so would survive a power loss.
     pub untracked: Option<String>,
 }

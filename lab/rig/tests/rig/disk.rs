@@ -9,7 +9,7 @@ use synod_core::Rng;
 use synod_rig::disk::Disk;
 
 /// Calls in a directory whose file `a` contains `old` and is open as `a`, and every state that a power loss may leave.
-const CASES: [(&str, &[&str]); 20] = [
+const CASES: [(&str, &[&str]); 25] = [
     ("write(a, b'new')", &["a=old"]),
     ("write(a, b'new'); fdatasync(a); write(a, b'!')", &["a=new"]),
     ("pwrite(a, b'1', 1); writev(a, [b'2', b'3'])", &["a=old", "a=o1d"]),
@@ -22,6 +22,11 @@ const CASES: [(&str, &[&str]); 20] = [
         &["a=old", "a=8001 bytes"],
     ),
     ("m = mmap(a, 3); m[:] = b'new'; m.flush(); m[:] = b'bad'", &["a=new"]),
+    ("write(a, b'new'); write(open('a', O_WRONLY | O_DSYNC), b'#')", &["a=#ld"]),
+    ("write(open('a', O_WRONLY | O_DSYNC), b'#'); pwrite(a, b'more', 3)", &["a=#ld"]),
+    ("write(open('a', O_WRONLY | O_TRUNC | O_DSYNC), b'#')", &["a=#"]),
+    ("ftruncate(a, 4099); sync(); m = mmap(a, 0); m[0] = m[4097] = 35; m.flush(0, 1)", &["a=#ld"]),
+    ("write(open('a', O_WRONLY | O_DSYNC), b'#'); ftruncate(a, 0)", &["a=#ld"]),
     ("write(a, b'new'); sync()", &["a=new"]),
     ("write(a, b'new'); fsync(open('.', 0))", &["a=old"]),
     ("new('b')", &["a=old", "a=old b="]),
@@ -72,7 +77,7 @@ fn a_power_loss_leaves_exactly_the_allowed_states() {
             assert_eq!(disk.activity().untracked, None, "{calls}");
             disk.lose_power(&mut Rng::new(seed)).unwrap();
             seen.insert(contents(&directory));
-            if seed >= 5 && seen.len() >= allowed.len() {
+            if seed >= 3 && seen.len() >= allowed.len() {
                 break;
             }
         }

@@ -115,8 +115,8 @@ fn nothing_holds_if_nothing_succeeded() {
 fn too_little_is_not_a_pass() {
     let (no_read, no_write) = ("1 read nil -> fail", "1 write 5 -> fail");
     for (operations, name) in [
-        (&["0 write 1", no_read, no_read, no_read][..], "linearizable"),
-        (&["0 read nil", no_write, no_write, no_write], "sequential"),
+        (&["0 write 1", no_read, no_read, no_read, no_read][..], "linearizable"),
+        (&["0 read nil", no_write, no_write, no_write, no_write], "sequential"),
         (&["0 read nil -> 0", "0 add 2", "1 read! nil -> info"], "eventual"),
         (&["0 txn [[:append 1 1] [:r 2 nil]] -> [[:append 1 1] [:r 3 []]]"], "serializable"),
         (&["0 txn [[:w 1 1]] -> [[:w 1 2]]"], "read-committed"),
