@@ -25,7 +25,10 @@ const CASES: [(&str, &[&str]); 25] = [
     ("write(a, b'new'); write(open('a', O_WRONLY | O_DSYNC), b'#')", &["a=#ld"]),
     ("write(open('a', O_WRONLY | O_DSYNC), b'#'); pwrite(a, b'more', 3)", &["a=#ld"]),
     ("write(open('a', O_WRONLY | O_TRUNC | O_DSYNC), b'#')", &["a=#"]),
-    ("ftruncate(a, 4099); sync(); m = mmap(a, 0); m[0] = m[4097] = 35; m.flush(0, 1)", &["a=#ld"]),
+    (
+        "ftruncate(a, 4099); sync(); m = mmap(a, 0); m[0] = m[4097] = 35; m.flush(0, 1)",
+        &["a=#ld", "a=4098 bytes"],
+    ),
     ("write(open('a', O_WRONLY | O_DSYNC), b'#'); ftruncate(a, 0)", &["a=#ld"]),
     ("write(a, b'new'); sync()", &["a=new"]),
     ("write(a, b'new'); fsync(open('.', 0))", &["a=old"]),
