@@ -126,8 +126,10 @@ impl Level {
     pub const BEATS: Level = Level(2);
     /// The identity and the digest of a history; compressed transfers of the state.
     pub const HISTORIES: Level = Level(3);
+    /// Quotas by key prefix.
+    pub const QUOTAS: Level = Level(4);
     /// This release.
-    pub const CURRENT: Level = Level::HISTORIES;
+    pub const CURRENT: Level = Level::QUOTAS;
 }
 
 /// The attributes that a member publishes.

@@ -11,6 +11,7 @@ use synod_core::Machine;
 use synod_kv::Store;
 use synod_kv::history::Rest;
 use synod_kv::op::{Alarm, MemberAttributes};
+use synod_kv::quota::QuotaTable;
 
 /// The storage that is written: 3.7 takes it for the one before its own, 3.6 for its own, and older versions do not look. An etcd that is
 /// older than what it finds here would not start.
@@ -29,6 +30,8 @@ pub struct Contents {
     pub alarms: BTreeSet<Alarm>,
     /// Who may do what.
     pub auth: Auth,
+    /// The quotas of prefixes, which etcd ignores.
+    pub quotas: Option<QuotaTable>,
     /// The cluster's members, by their id.
     pub members: BTreeMap<u64, Member>,
     /// Ids that no member may have again.
@@ -91,6 +94,7 @@ impl Contents {
                 .collect(),
             alarms: rest.alarms,
             auth: rest.auth.into(),
+            quotas: rest.quotas.filter(|quotas| !quotas.0.is_empty()),
             members: members
                 .into_iter()
                 .filter(|(_, attributes)| !attributes.is_tombstone())
@@ -110,6 +114,7 @@ impl Contents {
             leases: self.leases.iter().map(|(id, lease)| (*id, lease.ttl, lease.remaining)).collect(),
             alarms: self.alarms.clone(),
             auth: (&self.auth).into(),
+            quotas: self.quotas.clone(),
         }
     }
 }

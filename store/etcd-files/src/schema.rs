@@ -11,6 +11,7 @@
 //! meta      consistent_index, term (3.5)                          8 bytes
 //!           confState (3.5), storageVersion (3.6)                 JSON; as text
 //!           scheduledCompactRev, finishedCompactRev               revision
+//! synod     quotas (only if there are any; etcd ignores them)     as in Synod's own snapshots
 //! ```
 //! Numbers are big-endian, so that they sort. A compaction counts from the moment when it is scheduled; some of what it does away with may
 //! still be there.
@@ -22,6 +23,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use synod_api::etcdserverpb::{AlarmMember, AlarmType, Member};
 use synod_api::mvccpb;
+use synod_core::Wire;
 use synod_kv::history::Written;
 use synod_kv::op::{Alarm, AlarmKind};
 use synod_kv::record::KeyValue;
@@ -190,6 +192,10 @@ impl Contents {
             }
             (b"auth", b"authEnabled") => self.auth.enabled = value[..] == [1],
             (b"auth", b"authRevision") => self.auth.revision = number()?,
+            (b"synod", b"quotas") => {
+                self.quotas =
+                    Some(Wire::decode_all(value.clone()).map_err(|error| wrong(&error.to_string()))?);
+            }
             (b"authUsers", _) => {
                 let user = Message::decode(value.clone()).map_err(garbled)?;
                 self.auth.users.insert(text(key)?, user);
@@ -297,6 +303,9 @@ impl Contents {
             ("members_removed", self.removed.iter().map(|id| (hex(*id), b"removed".to_vec())).collect()),
             ("meta", named(meta)),
         ];
+        if let Some(quotas) = &self.quotas {
+            buckets.push(("synod", named(vec![("quotas", quotas.to_bytes().into())])));
+        }
         for (_, entries) in &mut buckets {
             // By their bytes, which is not how numbers below zero or of different lengths sort.
             entries.sort_unstable();

@@ -34,7 +34,7 @@ pub enum OpError {
     /// The revision lies above the store's.
     #[error("etcdserver: mvcc: required revision is a future revision")]
     FutureRevision,
-    /// The quota is exceeded: only operations that free space are allowed.
+    /// The quota of the store, or of a prefix, is exceeded: only operations that free space are allowed.
     #[error("etcdserver: mvcc: database space exceeded")]
     NoSpace,
     /// The lease does not exist (any more).
@@ -126,6 +126,9 @@ pub enum OpError {
         "synod: a value cannot be read from this member's disk, and its log names the file: use another member"
     )]
     Unreadable,
+    /// There are [`QUOTAS_MAX`](crate::quota::QUOTAS_MAX) quotas already.
+    #[error("synod: at most 1024 prefixes can have a quota; remove one first")]
+    TooManyQuotas,
     /// The operation needs a total order of writes, which the protocol does not provide; the text says why.
     #[error("{0}")]
     NeedsOneOrder(&'static str),

@@ -20,6 +20,7 @@ use crate::lease::{Lease, Leases};
 use crate::mvcc::Mvcc;
 use crate::once::Clients;
 use crate::op::{Alarm, MemberAttributes};
+use crate::quota::QuotaTable;
 use crate::record::KeyValue;
 use crate::slot::Version;
 use crate::snapshot::{FrozenStore, REVISION_MAX, State, bad};
@@ -121,15 +122,17 @@ pub struct Rest {
     pub alarms: BTreeSet<Alarm>,
     /// Users and roles.
     pub auth: AuthState,
+    /// The quotas of prefixes; `None` if they were never used.
+    pub quotas: Option<QuotaTable>,
 }
 
 impl FrozenStore {
     /// Splits the state into the parts that other servers have, too: the versions, the rest, and the members.
     #[must_use]
     pub fn into_parts(self) -> (View, Rest, BTreeMap<u64, MemberAttributes>) {
-        let FrozenStore { view, leases, alarms, members, auth, .. } = self;
+        let FrozenStore { view, leases, alarms, members, auth, quotas, .. } = self;
         let (revision, compacted) = (view.revision, view.compacted);
-        (view, Rest { revision, compacted, leases, alarms, auth: auth.state().clone() }, members)
+        (view, Rest { revision, compacted, leases, alarms, auth: auth.state().clone(), quotas }, members)
     }
 }
 
@@ -225,7 +228,7 @@ impl Builder {
         for (_, slot) in view.index.slots(view.index.first(), view.index.end()) {
             leases.attach(&view.arena.record(slot.head));
         }
-        let mut mvcc = Mvcc::of(view, sum);
+        let mut mvcc = Mvcc::of(view, sum, rest.quotas);
         let is_compacted = rest.compacted > COMPACTED_NEVER.max(0);
         if is_compacted {
             mvcc.compact(rest.compacted);
@@ -298,6 +301,7 @@ mod tests {
                 leases,
                 alarms: BTreeSet::new(),
                 auth: AuthState::default(),
+                quotas: None,
             };
             let again = builder.finish(rest).expect("it fits together");
             assert_eq!(again.digest(), store.digest(), "{compacted:?}");

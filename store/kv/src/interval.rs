@@ -18,6 +18,15 @@ pub(crate) fn successor(key: &[u8]) -> Box<[u8]> {
     [key, &[0]].concat().into()
 }
 
+/// The first key above all that begin with `prefix`; `None` when there is no such key.
+#[must_use]
+pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
+    let kept = prefix.iter().rposition(|byte| *byte < 0xff)?;
+    let mut end = prefix[..=kept].to_vec();
+    end[kept] += 1;
+    Some(end)
+}
+
 impl Interval {
     /// The interval of a request's key and range end, which must not be empty.
     pub(crate) fn of(key: &[u8], range_end: &[u8]) -> Interval {
@@ -27,6 +36,23 @@ impl Interval {
             end => Some(end.into()),
         };
         Interval { from: key.into(), to }
+    }
+
+    /// All keys with a prefix.
+    pub(crate) fn of_prefix(prefix: &[u8]) -> Interval {
+        Interval { from: prefix.into(), to: prefix_end(prefix).map(Into::into) }
+    }
+
+    /// The end, as a request has it.
+    pub(crate) fn range_end(&self) -> &[u8] {
+        self.to.as_deref().unwrap_or(NO_END)
+    }
+
+    /// The keys that are in both; `None` if there can be none.
+    pub(crate) fn intersection(&self, other: &Interval) -> Option<Interval> {
+        let from = (&self.from).max(&other.from);
+        let to = self.to.iter().chain(&other.to).min();
+        to.is_none_or(|to| from < to).then(|| Interval { from: from.clone(), to: to.cloned() })
     }
 
     pub(crate) fn contains(&self, key: &[u8]) -> bool {

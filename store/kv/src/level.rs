@@ -5,7 +5,7 @@
 
 use synod_core::{Level, WireError};
 
-use crate::op_wire::{AUTH, MARK, SIGNED};
+use crate::op_wire::{AUTH, MARK, PREFIX_QUOTA, SIGNED, unsigned};
 use crate::{OpError, Store};
 
 /// The level that the command with this payload needs. Some releases that announce no level know users, but they cannot
@@ -13,6 +13,7 @@ use crate::{OpError, Store};
 #[must_use]
 pub fn of_command(payload: &[u8]) -> Level {
     match payload.first() {
+        _ if matches!(unsigned(payload), Some([PREFIX_QUOTA, ..])) => Level::QUOTAS,
         Some(&(AUTH | SIGNED)) => Level::USERS,
         Some(&MARK) => Level::HISTORIES,
         _ => Level::UNANNOUNCED,
@@ -23,7 +24,9 @@ impl Store {
     /// The highest level of a command that has changed this state.
     #[must_use]
     pub fn level(&self) -> Level {
-        if self.lineage.saved().is_some() {
+        if self.mvcc.quotas.is_used() {
+            Level::QUOTAS
+        } else if self.lineage.saved().is_some() {
             Level::HISTORIES
         } else if self.auth().is_unused() {
             Level::UNANNOUNCED

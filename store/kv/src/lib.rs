@@ -11,7 +11,7 @@
 //! - [`store`]: the state machine, also without a total order; [`snapshot`]: the encoding of its state
 //! - [`history`]: export and import, version by version
 //! - [`range`], [`hash`], [`usage`]: reading a [`view::View`]; `txn`, `compare`: writing
-//! - [`auth`]: users, roles and authorisation
+//! - [`auth`]: users, roles and authorisation; [`quota`]: limits by key prefix
 //! - [`lease`] and [`lessor`]: the replicated part of leases, and their expiry on the leader
 //! - [`watch`]: the watch hub
 //! - `deletion`, `tombstones`, `live`, `weight`, `interval`: large deletions, whose tombstones are written later
@@ -53,6 +53,7 @@ mod op_wire;
 pub mod operands;
 pub mod pairs;
 mod prefetched;
+pub mod quota;
 pub mod range;
 pub mod record;
 pub mod repair;

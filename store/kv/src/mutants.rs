@@ -44,4 +44,10 @@ synod_core::thread_mutants! {
     LeaseHalfOver,
     /// A revoked lease leaves its keys behind.
     LeaseLeavesKeys,
+    /// A snapshot holds no quotas.
+    SnapshotForgetsQuotas,
+    /// A quota does not count the old versions of its keys.
+    QuotaIgnoresHistory,
+    /// Quotas do not apply to transactions.
+    QuotaSkipsTransactions,
 }

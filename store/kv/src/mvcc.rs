@@ -15,6 +15,8 @@ use crate::deletion::Deletion;
 use crate::interval::Interval;
 use crate::live::LATEST;
 use crate::lookahead::Lookahead;
+use crate::quota::QuotaTable;
+use crate::quota::ledger::Ledger;
 use crate::record::KeyValue;
 use crate::slot::Version;
 use crate::tombstones::Tombstone;
@@ -51,6 +53,8 @@ pub(crate) struct Mvcc {
     /// By ascending revision.
     doomed: VecDeque<Garbage>,
     lookahead: Lookahead,
+    /// The same sums for each prefix with a quota.
+    pub(crate) quotas: Ledger,
 }
 
 /// The superseded version's fields that a write needs, so that its record is parsed only once.
@@ -88,35 +92,16 @@ impl Mvcc {
             keys: 0,
             doomed: VecDeque::new(),
             lookahead: Lookahead::default(),
+            quotas: Ledger::default(),
         }
     }
 
     /// Takes over versions from a snapshot, whose sizes and digests sum up to `sum`, and notes which are
     /// superseded.
-    pub(crate) fn of(view: View, sum: Accounts) -> Mvcc {
-        let mut doomed: Vec<(i64, Accounts)> = Vec::new();
-        let of = |record: &Record<'_>| record.accounts_at(record.main());
-        for (_, slot) in view.index.slots(view.index.first(), view.index.end()) {
-            // Most keys have a single version: their records need not be read.
-            if slot.older.is_none() && !slot.head.is_tombstone() {
-                continue;
-            }
-            let mut before: Option<Record<'_>> = None;
-            for at in slot.versions() {
-                let record = view.arena.record(at);
-                if let Some(before) = before {
-                    let end =
-                        if before.tombstone { record.main().min(before.main() + 1) } else { record.main() };
-                    doomed.push((end, of(&before)));
-                }
-                before = Some(record);
-            }
-            if let Some(head) = before.filter(|head| head.tombstone) {
-                doomed.push((head.main() + 1, of(&head)));
-            }
-        }
-        doomed.sort_unstable_by_key(|(revision, _)| *revision);
+    pub(crate) fn of(view: View, sum: Accounts, quotas: Option<QuotaTable>) -> Mvcc {
+        let doomed = view.superseded((view.index.first(), view.index.end()));
         let mut mvcc = Mvcc {
+            quotas: Ledger::of(quotas, &view),
             keys: view.count(view.index.first(), view.index.end(), LATEST),
             view,
             size: sum.size,
@@ -146,7 +131,8 @@ impl Mvcc {
             return Accounts { size: self.size, digest: self.digest };
         }
         let (view, doomed) = (self.view.clone(), self.doomed.clone());
-        let mut copy = Mvcc { view, doomed, lookahead: Lookahead::default(), ..*self };
+        let mut copy =
+            Mvcc { view, doomed, lookahead: Lookahead::default(), quotas: Ledger::default(), ..*self };
         while !copy.view.deletions.is_empty() {
             copy.write_tombstones(usize::MAX, None, |_| {});
         }
@@ -194,6 +180,16 @@ impl Mvcc {
         index.push(arena, place, pair.key, rev.main, at, head.map(|head| head.version));
         self.settle(old, rev.main, false, accounts);
         self.keys += usize::from(before.is_none());
+        self.quotas.update(pair.key, |account| {
+            account.put(
+                rev.main,
+                accounts.size,
+                old.filter(|old| !old.tombstone).map(|old| old.accounts.size),
+            );
+            if deleted_at.or(old.filter(|old| old.tombstone).map(|old| old.version.main)) == Some(rev.main) {
+                account.supersede_tombstone(rev.main, tombstone_size(pair.key));
+            }
+        });
         if deleted_at == Some(rev.main) {
             // As in `settle`: its own write supersedes the tombstone.
             let tombstone = Accounts { size: tombstone_size(pair.key), digest: 0 };
@@ -208,6 +204,7 @@ impl Mvcc {
     pub(crate) fn defer(&mut self, rev: Rev, keys: Interval, lease: i64, weight: Weight) {
         let last =
             u32::try_from(rev.sub as usize + weight.keys - 1).expect("fewer than 2^32 changes in one write");
+        self.quotas.defer(&self.view, rev.main, &keys, lease, weight);
         self.view.arena.leave_gap(Rev { main: rev.main, sub: last });
         self.view.deletions.push_back(Deletion { rev, left: weight.keys, keys, lease });
         self.keys -= weight.keys;
@@ -254,6 +251,8 @@ impl Mvcc {
         let (at, accounts) = arena.append(rev, true, &KeyValue { key, ..KeyValue::default() });
         index.push(arena, Ok(place), key, rev.main, at, Some(old.version));
         self.settle(Some(old), rev.main, true, accounts);
+        let deleted = Weight { keys: 1, bytes: old.accounts.size, tombstone_bytes: accounts.size };
+        self.quotas.update(key, |account| account.delete(rev.main, deleted));
         Some(Change { at, before: Some(old.version.at) })
     }
 
@@ -308,6 +307,7 @@ impl Mvcc {
     pub(crate) fn compact(&mut self, revision: i64) -> u64 {
         assert!(revision > self.view.compacted && revision <= self.view.revision, "checked by the caller");
         self.view.compacted = revision;
+        self.quotas.compact(revision);
         let before = self.size;
         while let Some(note) = self.doomed.front().filter(|note| note.revision <= revision) {
             self.size -= note.bytes;

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use crate::auth::{AuthOp, Caller};
 use crate::error::OpError;
 use crate::holes::Holes;
+use crate::quota::QuotaLimits;
 use crate::record::KvList;
 use crate::view::View;
 
@@ -281,6 +282,13 @@ pub enum Op {
         /// The quota in bytes; 0: none.
         bytes: u64,
     },
+    /// Sets or removes the quota of a prefix.
+    PrefixQuota {
+        /// The prefix.
+        prefix: Bytes,
+        /// Its limits; [`QuotaLimits::NONE`] removes the quota.
+        limits: QuotaLimits,
+    },
     /// A request that is applied once, however often it is ordered.
     Once(Box<Once>),
     /// Changes users and roles.
@@ -294,7 +302,7 @@ pub enum Op {
 pub(crate) enum Source {
     /// Every client may.
     Clients,
-    /// Administrators of users and roles.
+    /// Administrators of users, roles and quotas.
     Administrators,
     /// Only members, so that it needs no user name.
     Members,
@@ -311,7 +319,7 @@ impl Op {
             | Op::Compact { .. }
             | Op::LeaseGrant { .. }
             | Op::LeaseRevoke { .. } => Source::Clients,
-            Op::Auth(_) => Source::Administrators,
+            Op::Auth(_) | Op::PrefixQuota { .. } => Source::Administrators,
             Op::LeaseCheckpoint { .. }
             | Op::Alarm(_)
             | Op::MemberPublish { .. }
@@ -457,7 +465,7 @@ pub enum OpReply {
     LeaseCheckpoint,
     /// Of [`Op::Alarm`]: the alarms that this request changed, as in etcd.
     Alarm(Vec<Alarm>),
-    /// Of [`Op::MemberPublish`], [`Op::MemberForget`], [`Op::SetQuota`] and [`Op::Auth`].
+    /// Of [`Op::MemberPublish`], [`Op::MemberForget`], [`Op::SetQuota`], [`Op::PrefixQuota`] and [`Op::Auth`].
     Done,
     /// Of [`ClientRequest::Lease`]: the granted seconds and the keys; `None` if it does not
     /// exist.

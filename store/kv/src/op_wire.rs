@@ -5,12 +5,13 @@
 //! together in one byte. What a transaction may contain is in `txn_wire`.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use synod_core::wire::{Reader, put_u64};
+use synod_core::wire::{Reader, put_bytes, put_u64};
 use synod_core::{Wire, WireError};
 
 use crate::auth::{AuthOp, Caller};
 use crate::fields::{i64_from, put_i64, put_tagged, put_text, text_from, unknown};
 use crate::op::{Alarm, AlarmAction, AlarmKind, ClientId, ClientRequest, MemberAttributes, Once, Op, Signed};
+use crate::quota::QuotaLimits;
 use crate::record::{KeyValue, take_slice, take_varint};
 use crate::txn_wire::{
     DELETE_RANGE, LIST_MAX, PUT, TXN, decode_delete, decode_put, decode_txn, encode_delete, encode_put,
@@ -31,6 +32,7 @@ pub(crate) const AUTH: u8 = 15;
 pub(crate) const SIGNED: u8 = 16;
 /// A mark of the history, which is no operation: only a member itself proposes it.
 pub(crate) const MARK: u8 = 17;
+pub(crate) const PREFIX_QUOTA: u8 = 18;
 
 // The tags of a [`ClientRequest`].
 const OP: u8 = 0;
@@ -154,6 +156,11 @@ impl Wire for Op {
                 out.put_u8(SET_QUOTA);
                 put_u64(out, *bytes);
             }
+            Op::PrefixQuota { prefix, limits } => {
+                out.put_u8(PREFIX_QUOTA);
+                put_bytes(out, prefix);
+                limits.encode(out);
+            }
             Op::Once(once) => put_tagged(out, ONCE, once, Wire::encode),
             Op::Auth(change) => put_tagged(out, AUTH, change, Wire::encode),
             Op::Signed(signed) => put_tagged(out, SIGNED, signed, Wire::encode),
@@ -200,6 +207,7 @@ fn decode_tagged(tag: u8, from: &mut Reader) -> Result<Op, WireError> {
         }
         MEMBER_FORGET => Op::MemberForget { node: from.u64("member")? },
         SET_QUOTA => Op::SetQuota { bytes: from.u64("quota")? },
+        PREFIX_QUOTA => Op::PrefixQuota { prefix: from.bytes("prefix")?, limits: QuotaLimits::decode(from)? },
         AUTH => Op::Auth(AuthOp::decode(from)?),
         other => return Err(unknown("operation", other)),
     })
@@ -268,17 +276,19 @@ impl Wire for Signed {
     }
 }
 
+/// The payload of an operation without the name of its caller.
+pub(crate) fn unsigned(payload: &[u8]) -> Option<&[u8]> {
+    let Some((&SIGNED, mut rest)) = payload.split_first() else { return Some(payload) };
+    take_slice(&mut rest)?;
+    take_varint(&mut rest)?;
+    Some(rest)
+}
+
 impl Op {
     /// The key that the command with this payload writes, if there is exactly one and it is cheap to find.
     #[must_use]
     pub fn key_of(payload: &[u8]) -> Option<&[u8]> {
-        let mut payload = payload;
-        if let Some((&SIGNED, mut rest)) = payload.split_first() {
-            take_slice(&mut rest)?;
-            take_varint(&mut rest)?;
-            payload = rest;
-        }
-        match payload.split_first()? {
+        match unsigned(payload)?.split_first()? {
             (&(PUT | DELETE_RANGE), mut rest) => take_slice(&mut rest),
             _ => None,
         }
@@ -376,6 +386,7 @@ mod tests {
             Op::MemberPublish { node: 3, attributes },
             Op::MemberForget { node: 3 },
             Op::SetQuota { bytes: 1 << 40 },
+            Op::PrefixQuota { prefix: "a/".into(), limits: QuotaLimits { bytes: 1 << 40, keys: 7 } },
             request(ClientRequest::Op(Op::Compact { revision: 7 })),
             request(ClientRequest::Lease(-3)),
             request(ClientRequest::Leases),

@@ -97,7 +97,8 @@ impl SalvagedStore {
         let head = head.unwrap_or_default();
         let leases = head.leases.iter().map(|(id, lease)| (id, lease.ttl, lease.remaining)).collect();
         let (revision, compacted) = (head.revision, head.compacted);
-        let rest = Rest { revision, compacted, leases, alarms: head.alarms, auth: head.auth };
+        let rest =
+            Rest { revision, compacted, leases, alarms: head.alarms, auth: head.auth, quotas: head.quotas };
         Ok(SalvagedStore { store: builder.finish_with(rest, quota, head.clients)?, gaps, has_head })
     }
 }

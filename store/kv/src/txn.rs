@@ -27,6 +27,7 @@ use crate::op::{
     Unread,
 };
 use crate::prefetched::Prefetched;
+use crate::quota::check::Writes;
 use crate::record::{KeyValue, KvList, put_varint};
 use crate::view::View;
 use crate::weight::Weight;
@@ -122,6 +123,31 @@ pub(crate) fn kept_values(
     Ok(kept)
 }
 
+/// The puts and deletions on a checked path, whose [`kept_values`] are `kept`.
+pub(crate) fn writes<'a>(txn: &'a Txn, path: &Path, kept: &[Bytes]) -> Writes<'a> {
+    fn walk<'a>(
+        txn: &'a Txn,
+        branches: &mut impl Iterator<Item = bool>,
+        kept: &mut impl Iterator<Item = usize>,
+        writes: &mut Writes<'a>,
+    ) {
+        for op in txn.branch(branches.next().unwrap_or(false)) {
+            match op {
+                TxnOp::Put(put) if put.flags.ignore_value => {
+                    writes.puts.push((&put.key, kept.next().expect("it was read with the check")))
+                }
+                TxnOp::Put(put) => writes.puts.push((&put.key, put.value.len())),
+                TxnOp::DeleteRange(delete) => writes.deletes.push(delete),
+                TxnOp::Txn(inner) => walk(inner, branches, kept, writes),
+                TxnOp::Range(_) | TxnOp::Empty => {}
+            }
+        }
+    }
+    let mut writes = Writes::default();
+    walk(txn, &mut path.0.iter().copied(), &mut kept.iter().map(Bytes::len), &mut writes);
+    writes
+}
+
 /// The value that a checked put keeps, if it does.
 pub(crate) fn kept_value(view: &View, values: &Prefetched, put: &Put) -> Result<Option<Bytes>, OpError> {
     let value = |before: Record<'_>| values.value(view, &before);
@@ -181,7 +207,7 @@ pub(crate) fn check(view: &View, leases: &Leases, txn: &Txn, path: &Path) -> Res
 }
 
 impl DeleteRange {
-    fn covers(&self, key: &[u8]) -> bool {
+    pub(crate) fn covers(&self, key: &[u8]) -> bool {
         match &self.range_end[..] {
             [] => self.key == key,
             NO_END => self.key <= key,

@@ -11,6 +11,7 @@ use crate::deletion::Deletion;
 use crate::error::OpError;
 use crate::index::{Index, Place};
 use crate::interval::NO_END;
+use crate::version::Accounts;
 
 /// The revision of an empty store; the first write gets the next.
 pub const REVISION_FIRST: i64 = 1;
@@ -77,6 +78,34 @@ impl View {
         let versions =
             self.index.slots(self.index.first(), self.index.end()).flat_map(|(_, slot)| slot.versions());
         versions.map(|at| (at, self.arena.record(at))).filter(|(_, record)| record.inline().is_none())
+    }
+
+    /// The old versions and the tombstones between two places, each with the revision whose compaction removes it, in
+    /// the order of those revisions.
+    pub(crate) fn superseded(&self, (from, to): (Place, Place)) -> Vec<(i64, Accounts)> {
+        let mut doomed: Vec<(i64, Accounts)> = Vec::new();
+        let of = |record: &Record<'_>| record.accounts_at(record.main());
+        for (_, slot) in self.index.slots(from, to) {
+            // Most keys have a single version: their records need not be read.
+            if slot.older.is_none() && !slot.head.is_tombstone() {
+                continue;
+            }
+            let mut before: Option<Record<'_>> = None;
+            for at in slot.versions() {
+                let record = self.arena.record(at);
+                if let Some(before) = before {
+                    let end =
+                        if before.tombstone { record.main().min(before.main() + 1) } else { record.main() };
+                    doomed.push((end, of(&before)));
+                }
+                before = Some(record);
+            }
+            if let Some(head) = before.filter(|head| head.tombstone) {
+                doomed.push((head.main() + 1, of(&head)));
+            }
+        }
+        doomed.sort_unstable_by_key(|(revision, _)| *revision);
+        doomed
     }
 
     /// The positions in the index that a request's interval covers.

@@ -8,6 +8,7 @@ use synod_kv::op::{
     Compare, CompareResult, CompareTarget, DeleteRange, Op, OpReply, Put, RangeReply, RangeRequest, Reply,
     Txn, TxnOp, TxnOpReply,
 };
+use synod_kv::quota::QuotaLimits;
 use synod_kv::record::KeyValue;
 
 /// A client's request.
@@ -84,6 +85,13 @@ pub enum Ask {
         /// The end, exclusive.
         end: u64,
     },
+    /// Sets or removes a quota.
+    Quota {
+        /// The key whose name is the prefix.
+        prefix: u64,
+        /// Its limits.
+        limits: QuotaLimits,
+    },
     /// Renews a lease: done by the leader alone, without the log.
     KeepAlive {
         /// The lease.
@@ -156,6 +164,7 @@ impl Ask {
                 ..DeleteRange::default()
             }),
             Ask::Compact { revision } => Op::Compact { revision },
+            Ask::Quota { prefix, limits } => Op::PrefixQuota { prefix: key_name(prefix), limits },
             Ask::Grant { id, ttl } => Op::LeaseGrant { id, ttl },
             Ask::Revoke { id } => Op::LeaseRevoke { id },
         })
@@ -171,9 +180,11 @@ impl Ask {
                 Ask::Put { key, value, lease: 0 }
             }
             Ask::Sweep { first: key, .. } => Ask::Delete { key },
-            Ask::Compact { .. } | Ask::Grant { .. } | Ask::Revoke { .. } | Ask::KeepAlive { .. } => {
-                Ask::Get { key: 0 }
-            }
+            Ask::Quota { .. }
+            | Ask::Compact { .. }
+            | Ask::Grant { .. }
+            | Ask::Revoke { .. }
+            | Ask::KeepAlive { .. } => Ask::Get { key: 0 },
         }
     }
 
@@ -189,7 +200,7 @@ impl Ask {
             Ask::Swap { key, .. } | Ask::Look { key, .. } => Ask::Put { key: scrap(key), value, lease: 0 },
             Ask::Delete { key } => Ask::Delete { key: scrap(key) },
             Ask::Grant { .. } | Ask::Sweep { .. } => Ask::Sweep { first: scrap(0), end: scrap(4) },
-            Ask::Revoke { .. } | Ask::KeepAlive { .. } => Ask::Delete { key: scrap(0) },
+            Ask::Quota { .. } | Ask::Revoke { .. } | Ask::KeepAlive { .. } => Ask::Delete { key: scrap(0) },
         }
     }
 

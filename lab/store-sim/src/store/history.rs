@@ -169,6 +169,8 @@ impl Writer {
             }
             // Only used without a total order, for which there is no such history.
             Ask::Sweep { .. } => return None,
+            // It changes no key, and the writes that it refuses count as failed.
+            Ask::Quota { .. } => return None,
             Ask::Compact { revision } => (0, Request::Compact { revision }),
             Ask::Grant { id, ttl } => (0, Request::LeaseGrant { id, ttl }),
             Ask::Revoke { id } => (0, Request::LeaseRevoke { id }),

@@ -90,7 +90,7 @@ fn store(record: &Record) -> Option<Value> {
         Ask::Both { first, second, value } => {
             json!({ "txn": { "compare": [], "then": [put(first, value, 0), put(second, value + 1, 0)], "else": [] } })
         }
-        Ask::Sweep { .. } => return None,
+        Ask::Sweep { .. } | Ask::Quota { .. } => return None,
         Ask::Compact { revision } => json!({ "compact": { "revision": revision } }),
         Ask::Grant { id, ttl } => json!({ "lease_grant": { "id": id, "ttl": ttl } }),
         Ask::Revoke { id } => json!({ "lease_revoke": { "id": id } }),

@@ -22,7 +22,7 @@ use synod_sim::subject::{Disk, FileUsage, Start};
 
 use super::ask::first_pair;
 use super::repair::RepairHost;
-use super::{Answer, Pair, Said, key_name};
+use super::{Answer, Pair, Said, key_name, quotas};
 
 /// The store of a simulated replica.
 pub struct SimulatedStore {
@@ -34,6 +34,8 @@ pub struct SimulatedStore {
     /// It changes from start to start, so members read what they would not write.
     storage: Storage,
     repair: RepairHost,
+    /// The prefix of a quota that a write has exceeded.
+    pub(super) exceeded_quota: Option<Bytes>,
 }
 
 /// Where a store keeps its values.
@@ -64,6 +66,7 @@ impl SimulatedStore {
             has_applied: false,
             storage,
             repair: RepairHost::default(),
+            exceeded_quota: None,
         }
     }
 
@@ -153,7 +156,13 @@ impl Machine for SimulatedStore {
             return Said { revision: self.store.revision(), answer: Answer::Error(OpError::UnknownCommand) };
         }
         self.tend_files(at);
-        self.store.apply_command(at, command, audience).into()
+        let revision = self.store.revision();
+        let keys_before: Vec<u64> = self.store.prefix_quotas().map(|quota| quota.keys).collect();
+        let reply = self.store.apply_command(at, command, audience);
+        if reply.revision > revision && self.exceeded_quota.is_none() {
+            self.exceeded_quota = quotas::exceeded(&self.store, &keys_before);
+        }
+        reply.into()
     }
 
     fn is_unknown(reply: &Said) -> bool {

@@ -5,6 +5,7 @@ pub mod history;
 mod leases;
 pub mod lines;
 mod machine;
+mod quotas;
 mod repair;
 mod watcher;
 mod workload;
@@ -119,6 +120,9 @@ impl Subject for StoreSubject {
         command: CommandId,
         machine: &SimulatedStore,
     ) -> Result<(), Broken> {
+        if let Some(prefix) = &machine.exceeded_quota {
+            return Err(("quota", format!("{node:?} has applied a put beyond the quota of {prefix:?}")));
+        }
         self.leases.applied(now, node, command, machine)
     }
 

@@ -7,7 +7,7 @@ use synod_sim::family::{Family, Finality};
 use synod_sim::swarm::WORKLOADS;
 use synod_sim::world::PlanOf;
 
-use super::{Answer, Ask, Ended, Record};
+use super::{Answer, Ask, Ended, Record, quotas};
 
 /// The requests that clients may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +40,9 @@ const HISTORIES: Mix = Mix { weights: [200, 200, 240, 40, 60, 80, 20, 20, 10, 10
 
 const MIXES: [Mix; WORKLOADS] = [TYPICAL, TYPICAL, READS, LEASES, HISTORIES];
 
+/// The mix whose clients also set quotas, and write under them.
+const MIX_WITH_QUOTAS: usize = 1;
+
 /// What a client remembers.
 #[derive(Default)]
 struct ClientState {
@@ -50,6 +53,7 @@ struct ClientState {
 
 pub(super) struct Workload {
     vocabulary: Vocabulary,
+    has_quotas: bool,
     mix: Mix,
     keys: u64,
     values: u64,
@@ -65,7 +69,8 @@ impl Workload {
             (Order::Total, _) => Vocabulary::Registers,
         };
         let (mix, keys) = (MIXES[plan.workload], plan.keys);
-        Workload { vocabulary, mix, keys, values: 0, leases: 0, clients: BTreeMap::new() }
+        let has_quotas = plan.workload == MIX_WITH_QUOTAS && vocabulary == Vocabulary::Store;
+        Workload { vocabulary, has_quotas, mix, keys, values: 0, leases: 0, clients: BTreeMap::new() }
     }
 
     /// A unique value. The next number is unique, too.
@@ -85,7 +90,11 @@ impl Workload {
     }
 
     pub(super) fn choose(&mut self, client: usize, newest: i64, rng: &mut Rng) -> Ask {
-        let (value, key) = (self.value(), self.key(rng));
+        if self.has_quotas && rng.below(40) == 0 {
+            return quotas::change(rng);
+        }
+        let value = self.value();
+        let key = if self.has_quotas && rng.below(3) == 0 { quotas::key(rng) } else { self.key(rng) };
         let other = (key + 1 + rng.below(self.keys.max(2) - 1)) % self.keys.max(2);
         let mut draw = rng.below(1000);
         let choice = self.mix.weights.iter().position(|weight| {

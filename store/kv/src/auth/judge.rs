@@ -162,6 +162,7 @@ impl Auth {
             Op::LeaseRevoke { id } => self.lease(caller, Touch::Write, leases, *id),
             Op::Compact { .. }
             | Op::Auth(_)
+            | Op::PrefixQuota { .. }
             | Op::Alarm(_)
             | Op::LeaseCheckpoint { .. }
             | Op::MemberPublish { .. }

@@ -21,6 +21,7 @@
 //! the attributes carry their length. The input is not trusted: lengths and counts are bounded by the bytes
 //! that are there, and every invariant of the store is checked. Format 5 is in [`linked`](crate::linked).
 //! Format 6 is format 4, with the [lineage](synod_core::Lineage) and its length after the users.
+//! Format 7 is format 6, whose lineage may be empty, and then the [quotas](crate::quota) with their length.
 
 mod marks;
 mod read;
@@ -41,6 +42,7 @@ use crate::marks::Convergent;
 use crate::mvcc::Mvcc;
 use crate::once::Clients;
 use crate::op::{Alarm, MemberAttributes};
+use crate::quota::QuotaTable;
 use crate::view::View;
 
 pub(crate) const MAGIC: &[u8; 4] = b"SYKV";
@@ -62,6 +64,8 @@ pub(crate) const FORMAT_LINKED: u8 = 5;
 
 /// The format of a store whose history has an identity.
 const FORMAT_LINEAGE: u8 = 6;
+/// The format of a store that has ever had a quota for a prefix.
+const FORMAT_QUOTAS: u8 = 7;
 
 /// The CRC-32C at the end.
 pub(crate) const CHECKSUM_BYTES: usize = 4;
@@ -77,6 +81,7 @@ pub struct FrozenStore {
     pub(crate) alarms: BTreeSet<Alarm>,
     pub(crate) members: BTreeMap<u64, MemberAttributes>,
     pub(crate) quota: u64,
+    pub(crate) quotas: Option<QuotaTable>,
     pub(crate) applied: Index,
     pub(crate) lineage: Option<SavedLineage>,
     pub(crate) clients: Clients,

@@ -11,8 +11,8 @@ use synod_values::{Files, Reception, Table};
 
 use super::stream::Source;
 use super::{
-    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CONVERGENT, FORMAT_LINEAGE, FORMAT_LINKED, FORMAT_WISHES,
-    MAGIC, REVISION_MAX, State, bad,
+    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CONVERGENT, FORMAT_LINEAGE, FORMAT_LINKED, FORMAT_QUOTAS,
+    FORMAT_WISHES, MAGIC, REVISION_MAX, State, bad,
 };
 use crate::arena::{Accounts, Arena, At, Record, Rev};
 use crate::auth::AuthState;
@@ -24,6 +24,7 @@ use crate::mvcc::Mvcc;
 use crate::once::Clients;
 use crate::op::{Alarm, MemberAttributes};
 use crate::op_wire::{WireAttributes, decode_alarm};
+use crate::quota::QuotaTable;
 use crate::record::put_varint;
 use crate::slot::{Slot, Version};
 use crate::view::View;
@@ -64,6 +65,7 @@ impl State {
             revision,
             compacted,
             quota,
+            quotas,
             convergent,
             clients,
             auth,
@@ -90,7 +92,7 @@ impl State {
         }
         let can_be_linked =
             sealed.is_none() && view.arena.values.has_runs() && files.is_some_and(|it| it.are_linked());
-        let (mvcc, origin) = (Mvcc::of(view, sum), (snapshot.bytes, from.crc));
+        let (mvcc, origin) = (Mvcc::of(view, sum, quotas), (snapshot.bytes, from.crc));
         Ok(State {
             mvcc,
             leases,
@@ -125,6 +127,7 @@ pub(crate) struct Head {
     pub(crate) revision: i64,
     pub(crate) compacted: i64,
     pub(crate) quota: u64,
+    pub(crate) quotas: Option<QuotaTable>,
     convergent: Option<Convergent>,
     pub(crate) clients: Clients,
     pub(crate) auth: AuthState,
@@ -135,7 +138,9 @@ pub(crate) struct Head {
 
 impl Head {
     pub(super) fn read(from: &mut Source<'_>, format: u8) -> io::Result<Head> {
-        if ![FORMAT, FORMAT_CONVERGENT, FORMAT_WISHES, FORMAT_AUTH, FORMAT_LINEAGE].contains(&format) {
+        if ![FORMAT, FORMAT_CONVERGENT, FORMAT_WISHES, FORMAT_AUTH, FORMAT_LINEAGE, FORMAT_QUOTAS]
+            .contains(&format)
+        {
             return Err(bad("written in a format that this version does not know"));
         }
         let applied = Index(from.number("applied position")?);
@@ -147,19 +152,25 @@ impl Head {
         let quota = from.number("quota")?;
         let convergent = if format == FORMAT_CONVERGENT { Some(Convergent::read(from)?) } else { None };
         let mut clients = Clients::default();
-        if [FORMAT_WISHES, FORMAT_AUTH, FORMAT_LINEAGE].contains(&format) {
+        if [FORMAT_WISHES, FORMAT_AUTH, FORMAT_LINEAGE, FORMAT_QUOTAS].contains(&format) {
             clients = Clients::decode_all(from.part("clients")?).map_err(|_| bad("clients"))?;
             if clients.is_empty() && format == FORMAT_WISHES {
                 return Err(bad("the client table is missing"));
             }
         }
         let mut auth = AuthState::default();
-        if [FORMAT_AUTH, FORMAT_LINEAGE].contains(&format) {
+        if [FORMAT_AUTH, FORMAT_LINEAGE, FORMAT_QUOTAS].contains(&format) {
             auth = AuthState::decode_all(from.part("users")?).map_err(|_| bad("users"))?;
         }
         let mut lineage = None;
-        if format == FORMAT_LINEAGE {
-            lineage = Some(Wire::decode_all(from.part("lineage")?).map_err(|_| bad("lineage"))?);
+        if [FORMAT_LINEAGE, FORMAT_QUOTAS].contains(&format) {
+            let part =
+                Some(from.part("lineage")?).filter(|part| format == FORMAT_LINEAGE || !part.is_empty());
+            lineage = part.map(Wire::decode_all).transpose().map_err(|_| bad("lineage"))?;
+        }
+        let mut quotas = None;
+        if format == FORMAT_QUOTAS {
+            quotas = Some(Wire::decode_all(from.part("quotas")?).map_err(|_| bad("quotas"))?);
         }
         let mut alarms = BTreeSet::new();
         for _ in 0..from.count("alarms")? {
@@ -191,6 +202,7 @@ impl Head {
             revision,
             compacted,
             quota,
+            quotas,
             convergent,
             clients,
             auth,

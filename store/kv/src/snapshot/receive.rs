@@ -30,6 +30,7 @@ impl State {
     /// Those of `out`.
     pub fn save(&mut self, at: Index, out: &mut dyn io::Write) -> io::Result<()> {
         let frozen = FrozenStore {
+            quotas: self.mvcc.quotas.table(),
             lineage: self.lineage.clone(),
             view: self.mvcc.view.clone(),
             leases: self.leases.iter().map(|(id, lease)| (id, lease.ttl, lease.remaining)).collect(),

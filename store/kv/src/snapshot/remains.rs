@@ -8,7 +8,9 @@ use synod_core::{Index, SnapshotRef};
 
 use super::read::Head;
 use super::stream::Source;
-use super::{CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_LINEAGE, FORMAT_WISHES, MAGIC, REVISION_MAX};
+use super::{
+    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_LINEAGE, FORMAT_QUOTAS, FORMAT_WISHES, MAGIC, REVISION_MAX,
+};
 use crate::arena::{Record, Rev};
 
 /// What is left of a snapshot.
@@ -38,7 +40,10 @@ fn records(bytes: &[u8]) -> impl Iterator<Item = (usize, Record<'_>, &[u8])> {
 /// The head, the number of records, and their offset. A linked snapshot's table, which comes first, is not needed.
 fn head(bytes: &Bytes) -> Option<(Head, usize, usize)> {
     let is_start = |it: &[u8]| {
-        matches!(it.strip_prefix(MAGIC), Some([FORMAT | FORMAT_WISHES | FORMAT_AUTH | FORMAT_LINEAGE]))
+        matches!(
+            it.strip_prefix(MAGIC),
+            Some([FORMAT | FORMAT_WISHES | FORMAT_AUTH | FORMAT_LINEAGE | FORMAT_QUOTAS])
+        )
     };
     let start = bytes.windows(MAGIC.len() + 1).position(is_start)?;
     // Otherwise it is a part of some value.

@@ -8,8 +8,8 @@ use synod_values::Table;
 
 use super::stream::{WRITE_BYTES, Writer};
 use super::{
-    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CONVERGENT, FORMAT_LINEAGE, FORMAT_LINKED, FORMAT_WISHES,
-    FrozenStore, MAGIC,
+    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CONVERGENT, FORMAT_LINEAGE, FORMAT_LINKED, FORMAT_QUOTAS,
+    FORMAT_WISHES, FrozenStore, MAGIC,
 };
 use crate::arena::Rev;
 use crate::copier::Copier;
@@ -45,6 +45,7 @@ impl FrozenStore {
         to.bytes(MAGIC)?;
         to.bytes(&[match &self.convergent {
             Some(_) => FORMAT_CONVERGENT,
+            None if self.quotas.is_some() => FORMAT_QUOTAS,
             None if self.lineage.is_some() => FORMAT_LINEAGE,
             None if !self.auth.is_unused() => FORMAT_AUTH,
             None if self.clients.is_empty() => FORMAT,
@@ -54,7 +55,7 @@ impl FrozenStore {
         to.number(self.view.revision as u64)?;
         to.number((self.view.compacted + 1) as u64)?;
         to.number(self.quota)?;
-        let has_users = !self.auth.is_unused() || self.lineage.is_some();
+        let has_users = !self.auth.is_unused() || self.lineage.is_some() || self.quotas.is_some();
         if let Some(convergent) = &self.convergent {
             convergent.write_to(&mut to)?;
         } else if !self.clients.is_empty() || has_users {
@@ -62,7 +63,10 @@ impl FrozenStore {
         }
         if self.convergent.is_none() && has_users {
             to.part(&self.auth.state().to_bytes())?;
-            self.lineage.iter().try_for_each(|lineage| to.part(&lineage.to_bytes()))?;
+            if self.lineage.is_some() || self.quotas.is_some() {
+                to.part(&self.lineage.as_ref().map(Wire::to_bytes).unwrap_or_default())?;
+            }
+            self.quotas.iter().try_for_each(|quotas| to.part(&quotas.to_bytes()))?;
         }
         to.number(self.alarms.len() as u64)?;
         for alarm in &self.alarms {

@@ -47,6 +47,7 @@ mod sentences {
         "causal broadcast has no leader to expire a lease, and no total order for the expiry";
     pub(super) const ALARMS: &str = "causal broadcast has no total order: each member enforces its own quota, and alarms cannot be raised or disarmed";
     pub(super) const AUTH: &str = "causal broadcast has no total order: replicas would disagree on which writes preceded the revocation of a permission";
+    pub(super) const QUOTAS: &str = "causal broadcast has no total order: replicas would disagree on which writes exceed the quota of a prefix";
     pub(super) const WISHES: &str =
         "causal broadcast has no total order of writes: replicas would answer the same request differently";
     pub(super) const REVISION: &str = "under causal broadcast revisions belong to one replica: a replicated transaction cannot read at a revision";
@@ -67,6 +68,7 @@ impl Op {
                 no(sentences::LEASES)
             }
             Op::Alarm(_) => no(sentences::ALARMS),
+            Op::PrefixQuota { .. } => no(sentences::QUOTAS),
             Op::Once(_) => no(sentences::WISHES),
             Op::Auth(_) | Op::Signed(_) => no(sentences::AUTH),
             Op::DeleteRange(_)
@@ -260,6 +262,7 @@ impl Store {
             | Op::LeaseRevoke { .. }
             | Op::LeaseCheckpoint { .. }
             | Op::Alarm(_)
+            | Op::PrefixQuota { .. }
             | Op::Auth(_)
             | Op::Signed(_)
             | Op::Once(_) => {

@@ -51,6 +51,7 @@ impl Machine for Store {
             alarms: self.alarms.clone(),
             members: self.members.clone(),
             quota: self.quota,
+            quotas: self.mvcc.quotas.table().filter(|_| !Mutant::SnapshotForgetsQuotas.is_on()),
             applied: self.applied,
             lineage: self.lineage.saved().cloned(),
             clients: self.clients.clone(),

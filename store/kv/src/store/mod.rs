@@ -4,7 +4,7 @@
 //! and the quota, in log order and by replicated state alone; then it executes the operation, and finally passes
 //! the changes to the watchers. Reads use [`Store::view`] and its copies.
 //!
-//! Replicated state: versions, leases, alarms, members' attributes, the quota, the last applied position, the
+//! Replicated state: versions, leases, alarms, members' attributes, the quotas, the last applied position, the
 //! table of exactly-once requests, users and roles. Local state: watchers, the expiry of leases, logins, and
 //! the progress of deferred work.
 //!
@@ -18,6 +18,7 @@
 //! | `files` | long values: reading them ahead, reclaiming their space |
 //! | `once` | exactly-once requests |
 //! | `auth` | users and roles |
+//! | `digest` | the digest of the replicated state |
 //! | `convergent` | the store without a total order of commands |
 //! | `merge` | merging two states of such a store |
 //! | `founding` | a new cluster from a snapshot of another one |
@@ -26,6 +27,7 @@
 mod auth;
 mod convergent;
 mod deferred;
+mod digest;
 mod files;
 mod founding;
 mod import;
@@ -38,12 +40,12 @@ mod plain;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 
+use smallvec::smallvec;
 use synod_core::{Audience, Command, Index, Lineage, NodeId, Wire};
 
 use self::deferred::Deferred;
 pub use self::files::Reclaim;
 use self::files::Upkeep;
-use crate::arena::{Accounts, mix};
 use crate::auth::Directory;
 use crate::error::OpError;
 use crate::hash::{CompactionHash, CompactionHashes, DueHash, HashKv};
@@ -57,8 +59,9 @@ use crate::op::{
     Alarm, AlarmAction, AlarmKind, MemberAttributes, Op, OpReply, Put, RangeReply, RangeRequest, Reply,
     Source, Txn, TxnReply,
 };
-use crate::op_wire::WireAttributes;
 use crate::prefetched::Prefetched;
+use crate::quota::Quota;
+use crate::quota::check::Writes;
 use crate::scrub::Scrub;
 use crate::txn::{self, Writer};
 use crate::view::View;
@@ -209,6 +212,9 @@ impl Store {
                 self.quota = *bytes;
                 Ok(OpReply::Done)
             }
+            Op::PrefixQuota { prefix, limits } => {
+                self.mvcc.quotas.set(&self.mvcc.view, prefix, *limits).map(|()| OpReply::Done)
+            }
             Op::Auth(change) => self.change_auth(change),
             Op::Once(_) | Op::Signed(_) => unreachable!("they were taken apart above"),
         };
@@ -254,6 +260,7 @@ impl Store {
             | Op::MemberPublish { .. }
             | Op::MemberForget { .. }
             | Op::SetQuota { .. }
+            | Op::PrefixQuota { .. }
             | Op::Auth(_)
             | Op::Once(_) => (false, 0),
             Op::Signed(signed) => return self.check_alarms(&signed.op),
@@ -335,7 +342,12 @@ impl Store {
 
     fn put(&mut self, put: &Put, audience: Audience) -> Result<OpReply, OpError> {
         txn::check_put(&self.mvcc.view, &self.leases, put)?;
-        let kept = txn::kept_value(&self.mvcc.view, self.prefetched(), put)?.into_iter().collect();
+        let kept = Vec::from_iter(txn::kept_value(&self.mvcc.view, self.prefetched(), put)?);
+        let value_bytes = kept.first().unwrap_or(&put.value).len();
+        if !self.mvcc.quotas.has_room(&put.key, value_bytes) {
+            let writes = Writes { puts: smallvec![(&put.key[..], value_bytes)], deletes: Vec::new() };
+            self.mvcc.quotas.admit(&self.mvcc.view, &writes)?;
+        }
         Ok(OpReply::Put(self.write(audience, |writer| writer.keeping(kept).put(put))))
     }
 
@@ -345,6 +357,9 @@ impl Store {
             txn::check(&self.mvcc.view, &self.leases, txn, &path)?;
         }
         let kept = txn::kept_values(&self.mvcc.view, self.prefetched(), txn, &path)?;
+        if self.mvcc.quotas.is_used() && !Mutant::QuotaSkipsTransactions.is_on() {
+            self.mvcc.quotas.admit(&self.mvcc.view, &txn::writes(txn, &path, &kept))?;
+        }
         Ok(OpReply::Txn(self.write(audience, |writer| writer.keeping(kept).txn(txn, &path))))
     }
 
@@ -507,6 +522,11 @@ impl Store {
         self.quota
     }
 
+    /// The quotas of prefixes, in their order.
+    pub fn prefix_quotas(&self) -> impl Iterator<Item = &Quota> {
+        self.mvcc.quotas.quotas()
+    }
+
     /// The size of all versions that are not compacted, with a fixed overhead for each. It is equal on all
     /// replicas, and limited by the quota.
     #[must_use]
@@ -531,46 +551,6 @@ impl Store {
     #[must_use]
     pub fn keys_held(&self) -> usize {
         self.mvcc.view.index.len()
-    }
-
-    /// A digest of the whole replicated state: equal states have equal digests on every machine. Cheap enough
-    /// to compare after every command, except while [`Store::is_deleting`].
-    #[must_use]
-    pub fn digest(&self) -> u64 {
-        self.digest_with(self.mvcc.accounts())
-    }
-
-    /// The same digest, computed afresh from all versions. Reads everything.
-    #[must_use]
-    pub fn digest_audited(&self) -> u64 {
-        self.digest_with(self.mvcc.audit())
-    }
-
-    fn digest_with(&self, accounts: Accounts) -> u64 {
-        let mut sum = mix(self.revision() as u64);
-        let mut add = |part: u64| sum = mix(sum ^ part);
-        add(self.compacted() as u64);
-        add(self.applied.0);
-        add(accounts.size);
-        add(accounts.digest);
-        add(self.leases.digest());
-        add(self.leases.len() as u64);
-        add(self.quota);
-        for alarm in &self.alarms {
-            add(alarm.member);
-            add(alarm.kind as u64);
-        }
-        for (node, attributes) in &self.members {
-            add(*node);
-            add(crc32c::crc32c(&WireAttributes(attributes.clone()).to_bytes()).into());
-        }
-        if !self.clients.is_empty() {
-            add(self.clients.digest());
-        }
-        if !self.directory.auth.is_unused() {
-            add(self.directory.auth.digest);
-        }
-        sum
     }
 }
 

@@ -17,6 +17,7 @@ impl Store {
             || self.directory.is_guarded
             || !self.alarms.is_empty()
             || self.exceeds_quota(put_cost(pair.key, pair.value))
+            || !self.mvcc.quotas.has_room(pair.key, pair.value.len())
         {
             return None;
         }

@@ -32,10 +32,10 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use slotmap::SlotMap;
 
+pub use crate::interval::prefix_end;
 use event::Batcher;
 pub use event::{EventBatch, Queued};
 pub use owners::WatchOwner;
-pub use spans::prefix_end;
 use spans::{GroupId, Span, Spans};
 use stream::{Stream, WatcherId};
 pub use stream::{StreamId, TAKEN_BACK, WATCH_QUEUE_BYTES_MAX, WatchOutput, WatchRefusal};

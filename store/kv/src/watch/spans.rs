@@ -14,7 +14,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-use crate::interval::NO_END;
+use crate::interval::{NO_END, prefix_end};
 
 /// The interval of a watcher.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -74,15 +74,6 @@ impl Span {
             Span::Prefix(key) => (key, prefix_end(key).map_or(Cow::Borrowed(NO_END), Cow::Owned)),
         }
     }
-}
-
-/// The first key above all that begin with `prefix`; `None` when there is no such key.
-#[must_use]
-pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
-    let kept = prefix.iter().rposition(|byte| *byte < 0xff)?;
-    let mut end = prefix[..=kept].to_vec();
-    end[kept] += 1;
-    Some(end)
 }
 
 impl Spans {

@@ -9,6 +9,7 @@ use synod_kv::op::{
     Compare, CompareResult, CompareTarget, Content, DeleteRange, Op, OpReply, Put, PutFlags, RangeReply,
     RangeRequest, SortOrder, SortTarget, TXN_OPS_MAX, Txn, TxnOp, TxnOpReply, TxnReply,
 };
+use synod_kv::quota::QuotaLimits;
 use synod_kv::range::RangeCursor;
 use synod_kv::record::KeyValue;
 use synod_kv::{OpError, Store};
@@ -134,6 +135,13 @@ impl Draw {
         Txn { compare, success, failure }
     }
 
+    fn quota(&mut self) -> Op {
+        const PREFIXES: [&[u8]; 8] = [b"", b"\0", b"a", b"ab", b"abd", b"b\xff", b"c/", b"\xff"];
+        let prefix = Bytes::from_static(PREFIXES[self.below(PREFIXES.len() as u64) as usize]);
+        let bytes = self.below(2) * self.below(1500 + 4 * self.value_max);
+        Op::PrefixQuota { prefix, limits: QuotaLimits { bytes, keys: self.below(4) } }
+    }
+
     fn op(&mut self, model: &Model) -> Op {
         match self.below(40) {
             0..16 => Op::Put(self.put()),
@@ -252,7 +260,7 @@ fn run(seed: u64, steps: u64, value_max: u64) {
     let mut at = Index::ZERO;
     for step in 0..steps {
         let context = || format!("SEED={seed} step {step}");
-        let op = draw.op(&model);
+        let op = if seed % 5 < 2 && draw.one_in(8) { draw.quota() } else { draw.op(&model) };
         at = at.next();
         let command = Command { id: CommandId { origin: NodeId(1), number: step }, payload: op.payload() };
         let mut reply = store.apply(at, &command, Audience::Client);
@@ -275,6 +283,10 @@ fn run(seed: u64, steps: u64, value_max: u64) {
         assert_eq!(store.digest(), store.digest_audited(), "{} {op:?}", context());
         assert_eq!(store.digest(), twin.digest(), "{} {op:?}", context());
         assert_eq!(store.keys(), model.at(model.revision).len(), "{}", context());
+        let quotas = store.prefix_quotas().map(|it| (&it.prefix[..], it.limits, (it.bytes, it.keys)));
+        let expected =
+            model.quotas.iter().map(|(prefix, limits)| (&prefix[..], *limits, model.usage(prefix)));
+        assert_eq!(Vec::from_iter(quotas), Vec::from_iter(expected), "{} {op:?}", context());
         check_range(&mut store, &model, &draw.range(&model), &mut draw);
         check_range(&mut twin, &model, &draw.range(&model), &mut draw);
         let revision = draw.revision(&model);

@@ -7,6 +7,8 @@ use synod_kv::op::{
     Compare, CompareResult, CompareTarget, Content, DeleteRange, Op, Put, RangeRequest, SortOrder,
     SortTarget, Txn, TxnOp,
 };
+use synod_kv::quota::{PUT_OVERHEAD_BYTES, QuotaLimits};
+use synod_kv::record::KeyValue;
 
 pub(crate) type Key = Vec<u8>;
 
@@ -45,6 +47,7 @@ pub(crate) struct Model {
     /// All changes, compacted or not.
     pub(crate) changes: Vec<Change>,
     pub(crate) leases: BTreeMap<i64, i64>,
+    pub(crate) quotas: BTreeMap<Key, QuotaLimits>,
 }
 
 /// The result of an operation, alone or in a transaction.
@@ -67,7 +70,13 @@ pub(crate) fn inside(key: &[u8], start: &[u8], end: &[u8]) -> bool {
 
 impl Model {
     pub(crate) fn new() -> Model {
-        Model { revision: 1, compacted: -1, changes: Vec::new(), leases: BTreeMap::new() }
+        Model {
+            revision: 1,
+            compacted: -1,
+            changes: Vec::new(),
+            leases: BTreeMap::new(),
+            quotas: BTreeMap::new(),
+        }
     }
 
     /// All keys that exist at a revision.
@@ -178,6 +187,11 @@ impl Model {
                     Ok(Answer::Done)
                 })
             }
+            Op::PrefixQuota { prefix, limits } => {
+                self.quotas.insert(prefix.to_vec(), *limits);
+                self.quotas.retain(|_, limits| *limits != QuotaLimits::NONE);
+                Ok(Answer::Done)
+            }
             other => panic!("the model does not know {other:?}"),
         }
     }
@@ -187,6 +201,9 @@ impl Model {
         let main = self.revision + 1;
         let mut write = Write { model: self.clone(), main, sub: 0 };
         let answer = work(&mut write)?;
+        if !self.allows(&write.model) {
+            return Err(OpError::NoSpace);
+        }
         if write.sub > 0 {
             *self = write.model;
             self.revision = main;
@@ -359,4 +376,44 @@ fn holds(model: &Model, compare: &Compare) -> bool {
             CompareResult::Unknown => true,
         }
     })
+}
+
+fn size(change: &Change) -> u64 {
+    let pair = change.pair.clone().unwrap_or_default();
+    let Revisions { create, modified, version } = pair.revisions;
+    let stored =
+        KeyValue { key: &change.key, value: &pair.value, create, modified, version, lease: pair.lease };
+    32 + stored.encoded_len() as u64
+}
+
+/// Quotas: usage is recounted from all changes, and a write is judged after it was tried on a copy.
+impl Model {
+    /// The bytes and the keys of a prefix.
+    pub(crate) fn usage(&self, prefix: &[u8]) -> (u64, u64) {
+        let kept = self.changes.iter().enumerate().filter(|(place, change)| {
+            let is_replaced =
+                self.changes[place + 1..].iter().any(|it| it.key == change.key && it.main <= self.compacted);
+            change.key.starts_with(prefix)
+                && !is_replaced
+                && (change.pair.is_some() || change.main >= self.compacted)
+        });
+        let keys = self.at(i64::MAX).into_keys().filter(|key| key.starts_with(prefix)).count();
+        (kept.map(|(_, change)| size(change)).sum(), keys as u64)
+    }
+
+    /// Whether the quotas allow the write that leads to `after`.
+    pub(crate) fn allows(&self, after: &Model) -> bool {
+        self.quotas.iter().all(|(prefix, QuotaLimits { bytes: bytes_max, keys: keys_max })| {
+            let puts = after.changes[self.changes.len()..].iter().filter_map(|change| change.pair.as_ref());
+            let puts: Vec<_> = puts.filter(|pair| pair.key.starts_with(prefix)).collect();
+            let needed: u64 =
+                puts.iter().map(|it| (it.key.len() + it.value.len()) as u64 + PUT_OVERHEAD_BYTES).sum();
+            let (bytes, keys) = self.usage(prefix);
+            // A key needs room even if the same write deletes it again.
+            let passing = puts.iter().filter(|pair| !after.at(i64::MAX).contains_key(&pair.key)).count();
+            let keys_after = after.usage(prefix).1 + passing as u64;
+            (needed == 0 || *bytes_max == 0 || bytes + needed <= *bytes_max)
+                && (*keys_max == 0 || keys_after <= keys.max(*keys_max))
+        })
+    }
 }

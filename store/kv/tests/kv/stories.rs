@@ -4,12 +4,14 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use synod_core::{Audience, Command, CommandId, Frozen, Index, Machine, NodeId, SnapshotRef, Time};
+use synod_core::{Audience, Command, CommandId, Frozen, Index, Level, Machine, NodeId, SnapshotRef, Time};
+use synod_kv::auth::Caller;
 use synod_kv::op::{
     Alarm, AlarmAction, AlarmKind, Compare, CompareResult, CompareTarget, Content, DeleteRange,
-    MemberAttributes, Op, OpReply, Put, PutFlags, RangeRequest, Reply, SortOrder, SortTarget, Txn, TxnOp,
-    TxnOpReply, TxnReply,
+    MemberAttributes, Op, OpReply, Put, PutFlags, RangeRequest, Reply, Signed, SortOrder, SortTarget, Txn,
+    TxnOp, TxnOpReply, TxnReply,
 };
+use synod_kv::quota::{QUOTAS_MAX, QuotaLimits};
 use synod_kv::range::StreamPace;
 use synod_kv::watch::{
     EventBatch, StreamId, WATCH_QUEUE_BYTES_MAX, WatchFlags, WatchOutput, WatchRefusal, WatchRequest,
@@ -741,4 +743,21 @@ fn compacted_versions_leave_memory() {
     assert!(held < before / 2 && held < kept * 2, "{before} bytes before, {held} after, {kept} kept");
     let mut out = BytesMut::new();
     assert_eq!(store.view().range_into(&RangeRequest { limit: 3, ..all() }, &mut out).unwrap().count, 2000);
+}
+
+/// Quotas need their feature level, also in a user's name and after their removal; their number is limited.
+#[test]
+fn prefix_quotas_have_a_level_and_a_limit() {
+    let set = |number: usize, keys| Op::PrefixQuota {
+        prefix: number.to_string().into(),
+        limits: QuotaLimits { bytes: 0, keys },
+    };
+    let signed = Op::Signed(Box::new(Signed { caller: Caller::member(), op: set(0, 1) }));
+    assert_eq!([set(0, 1), signed].map(|op| synod_kv::level::of_command(&op.payload())), [Level::QUOTAS; 2]);
+    let mut store = Store::new();
+    let mut apply = |op| store.apply_op(&op, NodeId(1), Audience::Client).result;
+    assert!((0..QUOTAS_MAX).all(|number| apply(set(number, 1)).is_ok()));
+    assert_eq!(apply(set(QUOTAS_MAX, 1)), Err(OpError::TooManyQuotas));
+    assert!((0..QUOTAS_MAX).all(|number| apply(set(number, 0)).is_ok()));
+    assert_eq!((store.prefix_quotas().count(), store.level()), (0, Level::QUOTAS));
 }
