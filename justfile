@@ -178,6 +178,11 @@ fuzz target seconds="60":
 compare +etcd:
     bench/compare {{etcd}}
 
+# A quiet client beside a flood, on Synod and on etcd (docs/reference/overload.md). Needs Go.
+overload etcd:
+    cargo build --release --package synod-cli --package synod-rig
+    bench/overload flood target/release/synod {{etcd}}
+
 # The loads of docs/figures.md beside etcd, and that page's tables and charts. Needs h2load, and an hour.
 headlines etcd: (_release "c7cbf02")
     cargo build --release --package synod-cli --package synod-rig

@@ -17,7 +17,10 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Run a cluster", &["demo", "serve", "proxy", "keygen", "contract"]),
     ("Keys, leases and locks", &["put", "get", "del", "txn", "watch", "lease", "lock", "elect"]),
     ("Monitoring", &["status", "top", "usage", "endpoint", "hashkv", "alarm"]),
-    ("Members and maintenance", &["member", "scale", "move-leader", "compact", "defrag", "downgrade"]),
+    (
+        "Members and maintenance",
+        &["member", "scale", "move-leader", "quota", "compact", "defrag", "downgrade"],
+    ),
     ("Backup and migration", &["backup", "snapshot", "recover", "migrate", "make-mirror"]),
     ("Users", &["auth", "user", "role"]),
     ("Laboratory", LAB_COMMANDS),

@@ -146,12 +146,21 @@ fn exit_on_broken_pipe() {
     }));
 }
 
+/// The program of etcd that a path names.
+fn etcd_program(path: Option<&OsString>) -> Option<&str> {
+    let path = path.filter(|path| !path.as_encoded_bytes().starts_with(b"-"))?;
+    Path::new(path).file_name()?.to_str().filter(|name| matches!(*name, "etcd" | "etcdctl" | "etcdutl"))
+}
+
 fn main() -> ExitCode {
     exit_on_broken_pipe();
     descriptors::reserve();
-    let words: Vec<OsString> = std::env::args_os().collect();
-    let name = words.first().and_then(|word| Path::new(word).file_name());
-    match name.and_then(|name| name.to_str()) {
+    let mut words: Vec<OsString> = std::env::args_os().collect();
+    // In the container image, a command for etcd's image follows the entry point.
+    if etcd_program(words.first()).is_none() && etcd_program(words.get(1)).is_some() {
+        words.remove(0);
+    }
+    match etcd_program(words.first()) {
         Some("etcd") => {
             let flags: Vec<String> =
                 words[1..].iter().map(|word| word.to_string_lossy().into_owned()).collect();

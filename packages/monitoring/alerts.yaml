@@ -79,6 +79,36 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: round trips to the other members take {{ $value | humanizeDuration }}"
           runbook: docs/runbooks.md#synodpeersslow
+      - alert: SynodOverloaded
+        expr: rate(synod_admission_refused_writes_total{job=~".*(synod|etcd).*"}[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses the writes of a client that floods it; `synod top` names the client"
+          runbook: docs/reference/overload.md#busy-clients
+      - alert: SynodCertificateExpires
+        expr: synod_certificate_expiry_timestamp_seconds{job=~".*(synod|etcd).*"} - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a certificate in {{ $labels.file }} expires in {{ $value | humanizeDuration }}"
+          runbook: docs/reference/overload.md#metrics-and-alerts
+      - alert: SynodPrefixQuotaNearlyUsed
+        expr: |
+          synod_quota_used_bytes{job=~".*(synod|etcd).*"} / synod_quota_max_bytes > 0.8
+            or synod_quota_used_keys{job=~".*(synod|etcd).*"} / synod_quota_max_keys > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the prefix {{ $labels.prefix }} uses {{ $value | humanizePercentage }} of its quota"
+          runbook: docs/reference/overload.md#a-full-prefix
+      - alert: SynodPrefixQuotaRefuses
+        expr: rate(synod_quota_refusals_total{job=~".*(synod|etcd).*"}[5m]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the quota of {{ $labels.prefix }} refuses writes"
+          runbook: docs/reference/overload.md#a-full-prefix
       - alert: SynodQuotaNearlyUsed
         expr: |
           etcd_mvcc_db_total_size_in_bytes{job=~".*(synod|etcd).*"}

@@ -20,6 +20,7 @@ mod claims;
 mod crash;
 mod ctl;
 mod dashboard;
+mod drop_in;
 mod etcdctl;
 mod family;
 #[cfg(feature = "lab")]
@@ -44,6 +45,7 @@ mod serve;
 #[cfg(feature = "lab")]
 mod simulate;
 mod survivors;
+mod tenants;
 #[cfg(feature = "lab")]
 mod test_cluster;
 #[cfg(feature = "lab")]

@@ -1,7 +1,9 @@
 //! URLs (`http://host:port`, `unix://path`), and the socket addresses to listen on.
 
+use std::cmp::Ordering;
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::hash::{Hash, Hasher};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
@@ -29,13 +31,15 @@ impl ConfigError {
 /// A URL `http://host:port` or `unix://path`.
 ///
 /// Invariant: nothing follows the port. It is 0 only for a Unix socket, or from [`Address::parse_with_any_port`].
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+///
+/// Addresses are compared by value, but keep their spelling, because members' IDs are hashes of it.
+#[derive(Clone)]
 pub struct Address {
     /// A name, an IPv4 address, or an IPv6 address without brackets; the path of a Unix socket.
     pub host: String,
     /// The TCP port; 0 for a Unix socket.
     pub port: u16,
-    /// The scheme. Last, because members' ids depend on the order of addresses.
+    /// The scheme.
     pub scheme: Scheme,
 }
 
@@ -170,6 +174,34 @@ impl Address {
         Address { port: if is_open { port } else { self.port }, ..self.clone() }
     }
 
+    /// What comparisons use. The scheme is last, because members' IDs depend on the order of addresses.
+    fn value(&self) -> (String, u16, Scheme) {
+        let host = match self.host.parse::<IpAddr>() {
+            _ if self.path().is_some() => self.host.clone(),
+            Ok(ip) => ip.to_canonical().to_string(),
+            Err(_) => self.host.to_ascii_lowercase(),
+        };
+        (host, self.port, self.scheme)
+    }
+
+    /// Whether two lists have the same addresses once names are resolved, as etcd compares them. May wait for DNS.
+    #[must_use]
+    pub fn resolve_alike(these: &[Address], those: &[Address]) -> bool {
+        let covers = |all: &[Address], some: &[Address]| {
+            some.iter().all(|one| all.contains(one) || all.iter().any(|other| one.shares_socket(other)))
+        };
+        these.len() == those.len() && covers(these, those) && covers(those, these)
+    }
+
+    fn shares_socket(&self, other: &Address) -> bool {
+        if self.scheme != other.scheme || self.port != other.port || self.path().is_some() {
+            return false;
+        }
+        let [own, others] =
+            [self, other].map(|it| Vec::from_iter(it.authority().to_socket_addrs().unwrap_or_default()));
+        own.iter().any(|socket| others.contains(socket))
+    }
+
     /// The path of a Unix socket.
     #[must_use]
     pub fn path(&self) -> Option<&Path> {
@@ -210,6 +242,32 @@ impl Address {
         } else {
             format!("{}:{}", self.host, self.port)
         }
+    }
+}
+
+impl PartialEq for Address {
+    fn eq(&self, other: &Address) -> bool {
+        self.value() == other.value()
+    }
+}
+
+impl Eq for Address {}
+
+impl PartialOrd for Address {
+    fn partial_cmp(&self, other: &Address) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Address {
+    fn cmp(&self, other: &Address) -> Ordering {
+        self.value().cmp(&other.value())
+    }
+}
+
+impl Hash for Address {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.value().hash(state);
     }
 }
 

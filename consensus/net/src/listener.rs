@@ -1,7 +1,7 @@
 //! Listening sockets: TCP and Unix.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
@@ -9,19 +9,34 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 /// Connections that wait to be accepted (the listen backlog).
 const BACKLOG: i32 = 1024;
 
-/// Listens at an address.
+/// Listens at an address. As in Go, `0.0.0.0` and `[::]` both mean every address of IPv4 and IPv6.
 ///
 /// # Errors
 /// The system's, for example if the address is in use.
 pub fn listen(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
-    let domain = socket2::Domain::for_address(address);
-    let socket = socket2::Socket::new(domain, socket2::Type::STREAM, Some(socket2::Protocol::TCP))?;
-    socket.set_reuse_address(true)?;
-    socket.set_reuse_port(reuse_port)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    TcpListener::from_std(socket.into())
+    let bind = |address: SocketAddr| {
+        let domain = socket2::Domain::for_address(address);
+        let socket = socket2::Socket::new(domain, socket2::Type::STREAM, Some(socket2::Protocol::TCP))?;
+        socket.set_reuse_address(true)?;
+        socket.set_reuse_port(reuse_port)?;
+        if address.is_ipv6() {
+            socket.set_only_v6(false)?;
+        }
+        socket.set_nonblocking(true)?;
+        socket.bind(&address.into())?;
+        socket.listen(BACKLOG)?;
+        TcpListener::from_std(socket.into())
+    };
+    if !address.ip().is_unspecified() {
+        return bind(address);
+    }
+    match bind((Ipv6Addr::UNSPECIFIED, address.port()).into()) {
+        // The machine may have no IPv6.
+        Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
+            bind((Ipv4Addr::UNSPECIFIED, address.port()).into())
+        }
+        bound => bound,
+    }
 }
 
 /// Listens at a Unix socket. A file left behind by an earlier process is replaced.
@@ -67,7 +82,10 @@ impl Listener {
         match self {
             Listener::Tcp(listener) => {
                 let (stream, peer) = listener.accept().await?;
-                Ok((Accepted::Tcp(stream), peer.to_string()))
+                Ok((
+                    Accepted::Tcp(stream),
+                    SocketAddr::new(peer.ip().to_canonical(), peer.port()).to_string(),
+                ))
             }
             Listener::Unix(listener) => {
                 let (stream, _) = listener.accept().await?;

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
-use crate::{PROVIDER, TlsError, names, pem, profile, refusal, x509};
+use crate::{PROVIDER, TlsError, expiry, names, pem, profile, refusal, x509};
 
 /// The log warns of a certificate that expires within this time.
 const EXPIRES_SOON: Duration = Duration::from_secs(14 * 24 * 3600);
 
-/// Reads a certificate with its intermediate CAs, and its key. rustls' own check of the pair would refuse version 1.
+/// Reads a certificate with its intermediate CAs, and its key.
 pub(crate) fn read(certificate: &Path, key: &Path) -> Result<Arc<SingleCertAndKey>, TlsError> {
-    let chain = pem::certificates(certificate)?;
-    match names::time_left(&chain[0]) {
+    let pair = read_pair(certificate, key)?;
+    match names::time_left(&pair.cert[0]) {
         Some(Duration::ZERO) => {
             tracing::warn!(file = %certificate.display(), "the certificate has expired: the other side will refuse it");
         }
@@ -24,6 +24,14 @@ pub(crate) fn read(certificate: &Path, key: &Path) -> Result<Arc<SingleCertAndKe
         }
         _ => {}
     }
+    let key = key.to_owned();
+    expiry::register(certificate, &pair.cert, Box::new(move |file| Some(read_pair(file, &key).ok()?.cert)));
+    Ok(Arc::new(pair.into()))
+}
+
+/// rustls' own check of the pair would refuse version 1.
+fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
+    let chain = pem::certificates(certificate)?;
     let public = x509::parse(&chain[0])
         .and_then(|leaf| profile::check_key(&leaf).map(|()| leaf.public_key().raw.to_vec()))
         .map_err(|why| TlsError::in_file(certificate, refusal::sentence(&why.into())))?;
@@ -37,5 +45,5 @@ pub(crate) fn read(certificate: &Path, key: &Path) -> Result<Arc<SingleCertAndKe
         let (certificate, key) = (certificate.display(), key.display());
         return Err(TlsError::new(format!("{certificate} and {key} do not match")));
     }
-    Ok(Arc::new(CertifiedKey::new(chain, signer).into()))
+    Ok(CertifiedKey::new(chain, signer))
 }

@@ -6,6 +6,7 @@
 //! | [`pem`] | files of certificates, keys and revocation lists |
 //! | `reload` | noticing that they have changed |
 //! | `identity` | the certificate and key that one side presents |
+//! | `expiry` | when the certificates in use expire |
 //! | [`server`] | what a port shows, and whom it asks for a certificate |
 //! | [`client`] | whom a client trusts, and what it shows |
 //! | `x509` | reading a certificate |
@@ -25,6 +26,7 @@ mod aws_lc;
 pub mod choices;
 pub mod client;
 mod constraints;
+mod expiry;
 pub mod handshake;
 mod identity;
 pub mod made;
@@ -44,6 +46,7 @@ mod x509;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
+pub use expiry::certificate_expiries;
 pub use names::{AllowedNames, covers};
 pub use reload::Reloadable;
 pub use rules::Rules;

@@ -88,9 +88,16 @@ pub(crate) fn revocation_lists(path: &Path) -> Result<Vec<u8>, TlsError> {
     if bytes.first() == Some(&0x30) {
         return Ok(bytes);
     }
-    let lists: Vec<CertificateRevocationListDer<'static>> = sections(path, &tidy(&bytes))?;
+    let text = tidy(&bytes);
+    let lists: Vec<CertificateRevocationListDer<'static>> = sections(path, &text)?;
     if lists.is_empty() || lists.iter().any(|list| list.first() != Some(&0x30)) {
         return Err(TlsError::in_file(path, "there is no revocation list in it"));
+    }
+    // PEM readers skip whatever is outside of their sections, and a skipped list would admit those that it revokes.
+    let is_binary = bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace());
+    if is_binary || text.matches("CRL--").count() != 2 * lists.len() {
+        let why = "it mixes PEM with DER or with a damaged section: convert each list with `openssl crl -outform PEM`";
+        return Err(TlsError::in_file(path, why));
     }
     Ok(lists.iter().flat_map(|list| list.iter().copied()).collect())
 }

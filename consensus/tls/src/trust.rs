@@ -14,8 +14,8 @@ use crate::aws_lc::{self, Failure, Lookup, X509};
 use crate::profile::{self, Purpose};
 use crate::refusal::Refusal;
 use crate::revocation::Revoked;
-use crate::x509;
 use crate::{TlsError, constraints, pem};
+use crate::{expiry, x509};
 
 /// Certificates that the other side of a connection may present; a longer chain is refused.
 const CHAIN_MAX: usize = 16;
@@ -50,7 +50,11 @@ impl Trust {
     /// The certificates of a file; without one, those that this machine trusts.
     pub(crate) fn read(path: Option<&Path>) -> Result<Trust, TlsError> {
         let found = match path {
-            Some(path) => pem::certificates(path)?,
+            Some(path) => {
+                let found = pem::certificates(path)?;
+                expiry::register(path, &found, Box::new(|file| pem::certificates(file).ok()));
+                found
+            }
             None => rustls_native_certs::load_native_certs().certs,
         };
         let mut trust = Trust { certificates: Vec::new(), subjects: Vec::new() };

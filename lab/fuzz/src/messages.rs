@@ -25,6 +25,7 @@ pub fn op(bytes: &[u8]) {
 /// A request in protobuf: the first byte chooses which.
 pub fn protobuf(bytes: &[u8]) {
     let Some((which, bytes)) = bytes.split_first() else { return };
+    synod_front::fuzzing::logged_key(bytes);
     match which % 6 {
         0 => prost_encodes_the_same::<pb::RangeRequest>(bytes),
         1 => prost_encodes_the_same::<pb::PutRequest>(bytes),

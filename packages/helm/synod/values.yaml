@@ -9,6 +9,7 @@ image:
   repository: synod
   tag: ""  # The chart's appVersion.
   pullPolicy: IfNotPresent
+imagePullSecrets: []  # Such as [{name: registry}].
 
 # raft, multipaxos, paxos, primary-backup or causal.
 protocol: raft
@@ -44,3 +45,5 @@ serviceAccountName: ""
 clusterDomain: cluster.local
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
+podAnnotations: {}

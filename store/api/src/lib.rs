@@ -35,7 +35,7 @@ generated! {
     reflection = "grpc.reflection.v1.rs";
     /// The Election service.
     v3electionpb = "v3electionpb.rs";
-    /// Synod's own services: usage by key prefix, and the signed answers of PBFT members to a proxy.
+    /// Synod's own services: usage and quotas by key prefix, busy clients, and the signed answers of PBFT members to a proxy.
     synod = "synod.rs";
     /// The Lock service.
     v3lockpb = "v3lockpb.rs";

@@ -159,6 +159,10 @@ methods! {
     Reflection BidiStream "grpc.reflection.v1.ServerReflection" "ServerReflectionInfo" []
     Testify BidiStream "synod.Witness" "Testify" []
     Usage Unary "synod.Storage" "Usage" ["/v3/synod/usage"]
+    QuotaSet Unary "synod.Tenants" "QuotaSet" ["/v3/synod/quota/set"]
+    QuotaRemove Unary "synod.Tenants" "QuotaRemove" ["/v3/synod/quota/remove"]
+    QuotaList Unary "synod.Tenants" "QuotaList" ["/v3/synod/quota/list"]
+    Clients Unary "synod.Tenants" "Clients" ["/v3/synod/clients"]
 }
 
 impl Method {

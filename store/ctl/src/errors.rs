@@ -24,6 +24,16 @@ pub(super) fn refusal(error: &anyhow::Error) -> Option<&str> {
     error.downcast_ref::<Refusal>().map(|refusal| refusal.message.as_str())
 }
 
+/// Explains the error of an endpoint that lacks one of Synod's own services.
+pub(super) fn unless_supported(error: anyhow::Error, lack: &str) -> anyhow::Error {
+    match refusal(&error) {
+        Some(message) if message.contains("unknown service") => {
+            error.context(format!("the endpoint {lack}: it is etcd, or an older release of Synod"))
+        }
+        _ => error,
+    }
+}
+
 /// Explains an error and the next step.
 pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
     match error {
@@ -50,7 +60,7 @@ pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
                 }
                 () if words.contains("request timed out") => undecided,
                 () if words.contains("database space exceeded") => {
-                    " (delete unneeded keys, compact, then `synod alarm disarm`; or start the members with a larger --quota-backend-bytes, unless their log says that the disk is full)"
+                    " (if `synod usage` shows a quota for the key's prefix, raise it, or delete there and compact. If the store is full: delete unneeded keys, compact, then `synod alarm disarm`; or start the members with a larger --quota-backend-bytes, unless their log says that the disk is full)"
                 }
                 () => "",
             };

@@ -5,6 +5,7 @@
 
 mod address;
 mod backup;
+mod busiest;
 mod change;
 mod change_over;
 mod check;
@@ -31,6 +32,7 @@ mod poll;
 mod prefixes;
 pub mod print;
 mod progress;
+mod quota;
 mod quoting;
 mod response;
 mod roles;
@@ -93,6 +95,9 @@ pub enum Command {
     Status(status::Asked),
     /// Show what fills the store: size and recent writes by key prefix
     Usage(prefixes::Prefixes),
+    /// Limit the bytes and keys of a prefix
+    #[command(subcommand)]
+    Quota(quota::Quota),
     /// Compare the members' data by hash, to detect corruption
     Hashkv(cluster::HashKv),
     /// List and clear alarms
@@ -132,7 +137,7 @@ pub enum Command {
     Downgrade(maintenance::Downgrade),
     /// Print the version
     Version,
-    /// Show the members' roles, rates and latencies live
+    /// Show the members' roles, rates, latencies and busiest clients live
     Top(top::Top),
 }
 
@@ -185,6 +190,7 @@ async fn carry_out(target: &Target, command: &Command) -> Result<ExitCode> {
         Command::Elect(elect) => lock::elect(&connection, elect).await,
         Command::Status(status) => status::run(&connection, status).await,
         Command::Usage(asked) => prefixes::run(&connection, asked).await,
+        Command::Quota(quota) => quota::run(&connection, quota).await,
         Command::Hashkv(hash) => cluster::hash_kv(&connection, hash).await,
         Command::Alarm(alarm) => cluster::alarm(&connection, alarm).await,
         Command::Member(member) => cluster::member(&connection, member).await,

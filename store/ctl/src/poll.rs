@@ -1,4 +1,4 @@
-//! The data that `synod top` polls from a member: status, member list, read latency, and metrics page.
+//! The data that `synod top` polls from a member: status, member list, read latency, clients, and metrics page.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_api::synod::{ClientsRequest, ClientsResponse};
 use synod_client::Client;
 use synod_net::{PeerSecurity, http};
 use tokio::task::JoinSet;
@@ -24,6 +25,8 @@ pub(super) struct PollResult {
     pub(super) read: Option<Duration>,
     /// The metrics by name; samples with different labels are added up.
     pub(super) figures: BTreeMap<String, f64>,
+    /// Empty for etcd, and for a user other than root.
+    pub(super) clients: ClientsResponse,
 }
 
 impl PollResult {
@@ -53,9 +56,10 @@ async fn poll_one(endpoint: &Endpoint) -> Result<PollResult> {
         let members = client.call::<pb::MemberListResponse>(Method::MemberList, &list).await?.members;
         // A member may serve its metrics at another URL; the rest is still useful.
         let figures = page(&client).await.map(|page| figures(&page)).unwrap_or_default();
+        let clients = client.call(Method::Clients, &ClientsRequest {}).await.unwrap_or_default();
         Ok::<_, anyhow::Error>((
             client,
-            PollResult { at: Instant::now(), status, members, read: None, figures },
+            PollResult { at: Instant::now(), status, members, read: None, figures, clients },
         ))
     };
     let (mut client, poll) = tokio::time::timeout(ANSWER_MAX, polling).await??;

@@ -7,16 +7,16 @@ use std::process::ExitCode;
 use anyhow::Result;
 use bytes::Bytes;
 use clap::{Args, ValueEnum, value_parser};
-use comfy_table::{CellAlignment, Table, presets};
 use synod_api::Method;
 use synod_api::synod::usage_request::Order;
 use synod_api::synod::{PrefixUsage, UsageRequest, UsageResponse};
 use synod_front::service::usage::{USAGE_DEPTH, USAGE_DEPTH_MAX, USAGE_RECENT, USAGE_ROWS, USAGE_ROWS_MAX};
 
 use super::connection::Connection;
-use super::errors::refusal;
-use super::style::{Format, Style};
-use super::{print, response};
+use super::errors::unless_supported;
+use super::print;
+use super::style::Format;
+use crate::quota;
 
 /// `synod usage`
 #[derive(Args)]
@@ -75,12 +75,7 @@ pub(super) async fn run(connection: &Connection, asked: &Prefixes) -> Result<Exi
     };
     let mut client = connection.connect().await?;
     let answer = connection.ask(&mut client, Method::Usage, &request).await;
-    let answer: UsageResponse = answer.map_err(|error| match refusal(&error) {
-        Some(message) if message.contains("unknown service") => {
-            error.context("the endpoint does not report usage: it is etcd, or an older release of Synod")
-        }
-        _ => error,
-    })?;
+    let answer: UsageResponse = answer.map_err(|error| unless_supported(error, "does not report usage"))?;
     match connection.format {
         Format::Json => print::json(Method::Usage, &answer)?,
         format => print::say(&text(&answer, format)),
@@ -111,6 +106,9 @@ fn text(answer: &UsageResponse, format: Format) -> String {
             format!("Busiest prefixes in the last {window}:\n{busiest}")
         }
     });
+    if !answer.quotas.is_empty() {
+        parts.push(format!("Quotas:\n{}", quota::table(format, &answer.quotas)));
+    }
     parts.extend(answer.is_partial.then(|| "Only the keys that this user may read are counted.".to_owned()));
     parts.join("\n\n")
 }
@@ -122,30 +120,13 @@ fn table(
     total: &PrefixUsage,
     cells: impl Fn(&PrefixUsage) -> Vec<String>,
 ) -> String {
-    let mut table = Table::new();
-    let is_boxed = format == Format::Table;
-    table
-        .load_preset(if is_boxed { presets::ASCII_FULL_CONDENSED } else { presets::NOTHING })
-        .set_header(head);
-    for (name, row) in rows.iter().map(|row| (name(row), row)).chain([("(total)".to_owned(), total)]) {
-        table.add_row([name].into_iter().chain(cells(row)));
-    }
-    for column in table.column_iter_mut().skip(1) {
-        column.set_cell_alignment(CellAlignment::Right);
-    }
-    table.trim_fmt()
+    let named = rows.iter().map(|row| (name(row), row)).chain([("(total)".to_owned(), total)]);
+    print::figures(format, head, named.map(|(name, row)| [vec![name], cells(row)].concat()))
 }
 
 /// A row's prefix on one line, indented by its level.
 fn name(row: &PrefixUsage) -> String {
-    let quoted = response::quoted(&row.prefix);
-    let bare = &quoted[1..quoted.len() - 1];
-    let text = match Style::get().hex {
-        true => response::hexadecimal(&row.prefix),
-        // Without quotes, these could pass for another level, an escape, or the total.
-        false if bare.contains([' ', '\\', '(']) => quoted,
-        false => bare.to_owned(),
-    };
+    let text = print::prefix(&row.prefix);
     let indent = "  ".repeat(row.depth.clamp(1, USAGE_DEPTH_MAX) as usize - 1);
     format!("{indent}{text}{}", if row.is_truncated { " ..." } else { "" })
 }

@@ -6,7 +6,7 @@
 use std::io::{self, IsTerminal, Write};
 
 use anyhow::Result;
-use comfy_table::{Table, presets};
+use comfy_table::{CellAlignment, Table, presets};
 use prost::Message;
 use synod_api::Method;
 use synod_api::mvccpb::KeyValue;
@@ -150,6 +150,29 @@ pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>) {
     // Tables are for people, so control characters are always escaped.
     table.add_rows(rows.iter().map(|row| row.iter().map(|cell| harmless(cell.as_bytes()))));
     line(table.to_string().as_bytes());
+}
+
+/// A table with a name and figures in each row.
+pub(super) fn figures(format: Format, head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let mut table = Table::new();
+    let preset = if format == Format::Table { presets::ASCII_FULL_CONDENSED } else { presets::NOTHING };
+    table.load_preset(preset).set_header(head).add_rows(rows);
+    for column in table.column_iter_mut().skip(1) {
+        column.set_cell_alignment(CellAlignment::Right);
+    }
+    table.trim_fmt()
+}
+
+/// A key prefix on one line.
+pub(super) fn prefix(prefix: &[u8]) -> String {
+    let quoted = response::quoted(prefix);
+    let bare = &quoted[1..quoted.len() - 1];
+    match Style::get().hex {
+        true => response::hexadecimal(prefix),
+        // Without quotes, these could pass for another level, an escape, or the total.
+        false if bare.is_empty() || bare.contains([' ', '\\', '(']) => quoted,
+        false => bare.to_owned(),
+    }
 }
 
 /// A table as etcd's tools draw it: the header centred, the rows aligned to the right.

@@ -1,7 +1,7 @@
 //! The screen of `top`: as many columns, members and graphs as the terminal has room for, and none of them cut.
 //!
 //! On a narrow terminal the least important columns are left out, on a low one the arrow keys scroll the members. What
-//! is left below the table shows how busy each member was.
+//! is left below the table shows the busiest clients, and how busy each member was.
 
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -9,6 +9,7 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::widgets::{Block, Row, Sparkline, Table};
 
 use super::print;
+use crate::busiest;
 
 /// The gap between columns.
 const GAP: u16 = 2;
@@ -52,6 +53,7 @@ pub(super) struct ScreenContent {
     pub(super) rows: Vec<Cells>,
     /// For each row, the calls a second at each poll, the last one at the end.
     pub(super) calls: Vec<Vec<u64>>,
+    pub(super) clients: Vec<busiest::Cells>,
     pub(super) errors: String,
 }
 
@@ -68,25 +70,35 @@ pub(super) fn draw(frame: &mut Frame<'_>, content: &ScreenContent, first: usize)
     let lines = (shown as u16 + FRAME).min(area.height);
     let [above, below] = Layout::vertical([Constraint::Length(lines), Constraint::Fill(1)]).areas(area);
     frame.render_widget(table(content, first..first + shown, area.width), above);
+    // The graphs keep half of the rest.
+    let count = content.clients.len().min(usize::from((below.height / 2).saturating_sub(FRAME)));
+    let lines = if count == 0 { 0 } else { count as u16 + FRAME };
+    let [middle, below] = Layout::vertical([Constraint::Length(lines), Constraint::Fill(1)]).areas(below);
+    frame.render_widget(clients(&content.clients[..count], area.width), middle);
     graphs(frame, content, below);
 }
 
+fn clients(rows: &[busiest::Cells], width: u16) -> Table<'_> {
+    fitted(&busiest::COLUMNS, rows, 0..rows.len(), width, |_| Style::new())
+        .block(Block::bordered().title(" busiest clients "))
+}
+
 /// The columns that fit into this width, each with its own width.
-fn columns(rows: &[Cells], width: u16) -> Vec<(usize, u16)> {
+fn columns<const N: usize>(head: &[(&str, u8); N], rows: &[[String; N]], width: u16) -> Vec<(usize, u16)> {
     let longest = |column: usize| {
         let cells = rows.iter().map(|row| row[column].chars().count());
-        cells.max().unwrap_or(0).max(HEAD[column].0.len()) as u16
+        cells.max().unwrap_or(0).max(head[column].0.len()) as u16
     };
-    let mut columns: Vec<(usize, u16)> = (0..HEAD.len()).map(|column| (column, longest(column))).collect();
+    let mut columns: Vec<(usize, u16)> = (0..N).map(|column| (column, longest(column))).collect();
     let taken = |columns: &[(usize, u16)]| columns.iter().map(|(_, width)| width + GAP).sum::<u16>();
     // The frame takes two characters, and the last column needs no gap.
     let room = width.max(2) - 2 + GAP;
     while taken(&columns) > room {
-        let Some(least) = columns.iter().map(|(column, _)| HEAD[*column].1).max().filter(|rank| *rank > 0)
+        let Some(least) = columns.iter().map(|(column, _)| head[*column].1).max().filter(|rank| *rank > 0)
         else {
             break;
         };
-        columns.retain(|(column, _)| HEAD[*column].1 != least);
+        columns.retain(|(column, _)| head[*column].1 != least);
     }
     // A long name gives way to the role.
     let over = taken(&columns).saturating_sub(room);
@@ -103,19 +115,32 @@ fn cut(text: &str, length: u16) -> String {
     }
 }
 
-fn table(content: &ScreenContent, members: std::ops::Range<usize>, width: u16) -> Table<'_> {
-    let columns = columns(&content.rows, width);
-    let coloured = print::colours();
-    let shown = content.rows[members.clone()].iter().map(|row| {
-        let style = match row[ROLE].as_str() {
-            "silent" if coloured => Style::new().fg(Color::Red),
-            "leads" if coloured => Style::new().fg(Color::Green),
-            _ => Style::new(),
-        };
-        Row::new(columns.iter().map(|(column, width)| cut(&row[*column], *width))).style(style)
+/// A table of some of the rows, with the columns that fit.
+fn fitted<const N: usize>(
+    head: &[(&str, u8); N],
+    rows: &[[String; N]],
+    shown: std::ops::Range<usize>,
+    width: u16,
+    style: impl Fn(&[String; N]) -> Style,
+) -> Table<'static> {
+    let columns = columns(head, rows, width);
+    let shown = rows[shown].iter().map(|row| {
+        Row::new(columns.iter().map(|(column, width)| cut(&row[*column], *width))).style(style(row))
     });
-    let head = Row::new(columns.iter().map(|(column, width)| cut(HEAD[*column].0, *width)));
+    let head = Row::new(columns.iter().map(|(column, width)| cut(head[*column].0, *width)));
     let widths = columns.iter().map(|(_, width)| Constraint::Length(*width));
+    Table::new(shown, widths)
+        .header(head.style(Style::new().add_modifier(Modifier::BOLD)))
+        .column_spacing(GAP)
+}
+
+fn table(content: &ScreenContent, members: std::ops::Range<usize>, width: u16) -> Table<'_> {
+    let coloured = print::colours();
+    let style = |row: &Cells| match row[ROLE].as_str() {
+        "silent" if coloured => Style::new().fg(Color::Red),
+        "leads" if coloured => Style::new().fg(Color::Green),
+        _ => Style::new(),
+    };
     let mut below = " q ends".to_owned();
     let all = content.rows.len();
     if members.len() < all {
@@ -124,12 +149,9 @@ fn table(content: &ScreenContent, members: std::ops::Range<usize>, width: u16) -
     if !content.errors.is_empty() {
         below += &format!("; {}", content.errors);
     }
-    Table::new(shown, widths)
-        .header(head.style(Style::new().add_modifier(Modifier::BOLD)))
-        .column_spacing(GAP)
-        .block(
-            Block::bordered().title(" synod top ").title_bottom(cut(&below, width.saturating_sub(3)) + " "),
-        )
+    fitted(&HEAD, &content.rows, members, width, style).block(
+        Block::bordered().title(" synod top ").title_bottom(cut(&below, width.saturating_sub(3)) + " "),
+    )
 }
 
 /// Graphs of the members' calls, below one another as long as they fit, then side by side.
@@ -193,7 +215,8 @@ mod tests {
             row
         });
         let calls = (0..members).map(|n| (0..300).map(|time| time % 7 * (n as u64 + 1)).collect()).collect();
-        let content = ScreenContent { rows: rows.collect(), calls, errors: String::new() };
+        let content =
+            ScreenContent { clients: Vec::new(), rows: rows.collect(), calls, errors: String::new() };
         let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
         terminal.draw(|frame| draw(frame, &content, first)).expect("it draws");
         let cells = terminal.backend().buffer().content();

@@ -1,6 +1,6 @@
 //! The `top` command: a live view of members with roles, terms, indexes, rates, latencies, sync times and watchers.
 //!
-//! All data comes from the status call, the member list and the metrics page under etcd's names, so that it works with
+//! All but the clients comes from the status call, the member list and the metrics page under etcd's names, so that it works with
 //! etcd, too. Rates are differences between two polls. Read latency is measured here: each poll reads a key as a client
 //! would.
 
@@ -24,6 +24,7 @@ use super::print;
 use super::screen::{self, Cells, HEAD, ROLE, ScreenContent};
 use super::signals::{StopSignals, ended_by};
 use super::style::Format;
+use crate::busiest;
 
 /// The polls that a graph may show: more than a terminal has columns.
 const POLLS_KEPT: usize = 500;
@@ -66,16 +67,26 @@ pub(super) async fn run(connection: &Connection, top: &Top) -> Result<ExitCode> 
     outcome
 }
 
-/// Prints one table, or a JSON object for each member.
+/// Prints the tables, or a JSON object for each member.
 fn write(connection: &Connection, content: ScreenContent) {
     let head = HEAD.map(|(name, _)| name);
+    let client_head = busiest::COLUMNS.map(|(name, _)| name);
     if connection.format != Format::Json {
-        return print::table(&head, content.rows.into_iter().map(Vec::from).collect());
+        print::table(&head, content.rows.into_iter().map(Vec::from).collect());
+        if !content.clients.is_empty() {
+            print::say("Busiest clients:");
+            print::table(&client_head, content.clients.into_iter().map(Vec::from).collect());
+        }
+        return;
     }
-    for row in content.rows {
-        let row: serde_json::Map<_, _> =
-            head.iter().zip(row).map(|(name, cell)| ((*name).to_owned(), cell.into())).collect();
-        print::say(&serde_json::Value::from(row).to_string());
+    let object = |head: &[&str], cells: &[String]| {
+        serde_json::Value::from_iter(head.iter().copied().zip(cells.iter().cloned()))
+    };
+    for row in &content.rows {
+        let clients = content.clients.iter().filter(|client| client[busiest::MEMBER] == row[0]);
+        let mut member = object(&head, row);
+        member["clients"] = clients.map(|client| object(&client_head, client)).collect();
+        print::say(&member.to_string());
     }
 }
 
@@ -174,12 +185,15 @@ impl Cluster {
         let rows = all.iter().map(|at| self.row(at, self.polls.get(at), polls.get(at)));
         // They already count for the majority.
         let unstarted = self.members.iter().filter(|member| member.client_urls.is_empty()).map(unstarted);
-        let rows = rows.chain(unstarted).collect();
+        let rows: Vec<Cells> = rows.chain(unstarted).collect();
+        let clients = busiest::rows(
+            all.iter().zip(&rows).filter_map(|(at, row)| Some((&*row[0], &polls.get(at)?.clients))),
+        );
         let errors: Vec<&str> =
             polls.values().flat_map(|poll| &poll.status.errors).map(String::as_str).collect();
         let errors = errors.join("; ");
         self.polls = polls;
-        ScreenContent { rows, calls, errors }
+        ScreenContent { rows, calls, clients, errors }
     }
 
     fn learn(&mut self, polls: &BTreeMap<Endpoint, PollResult>) {

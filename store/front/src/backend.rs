@@ -9,7 +9,7 @@
 //! - Every future resolves: after the proposal timeout (5 s + 2 election timeouts) with [`Failure::TimedOut`] and the
 //!   known cause. The services add a timer only where a client sets a deadline.
 //! - Dropping a future cancels the wait, not necessarily the command.
-//! - [`Failure::Busy`] is returned at once when the proposal queue is full.
+//! - [`Failure::Busy`] means that a command was not proposed, because its client exceeds its share.
 //! - After applying, and outside the store's lock, the node wakes ([`Backend::wakers`]) the watch streams that have
 //!   events.
 
@@ -25,6 +25,7 @@ use synod_core::{NodeId, Role};
 use synod_kv::Store;
 use synod_kv::op::{Op, Reply};
 use synod_kv::watch::{Hub, StreamId};
+use synod_net::Address;
 pub use synod_node::MemberChange;
 use tokio::sync::{oneshot, watch};
 
@@ -35,6 +36,7 @@ use crate::call::session::Place;
 use crate::call::stream::{Handler, Inbox, Outbox};
 use crate::call::wakers::WatchWakers;
 use crate::contract::Contract;
+use crate::fairness::{ClientId, Flow};
 use crate::metrics::Page;
 use crate::options::Options;
 use crate::outcome::{Failure, Outcome};
@@ -116,14 +118,24 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Proposes a command and waits for its outcome.
     fn propose(&self, op: Op) -> impl Future<Output = Outcome> + Send {
+        self.propose_for(ClientId::default(), op)
+    }
+
+    /// As [`Backend::propose`], for a client.
+    fn propose_for(&self, client: ClientId, op: Op) -> impl Future<Output = Outcome> + Send {
         let (sender, answered) = oneshot::channel();
-        self.submit(op, Waiter::Future(sender));
+        self.submit_for(client, op, Waiter::Future(sender));
         async move { answered.await.unwrap_or(Err(Failure::Stopped)) }
     }
 
-    /// Whether a new command of any size would be refused with [`Failure::Busy`]. If so, it is counted as refused.
-    fn is_overloaded(&self) -> bool {
+    /// Whether a write of this flow is refused with [`Failure::Busy`] before it is decoded.
+    fn refuses(&self, _flow: impl FnOnce() -> Flow) -> bool {
         false
+    }
+
+    /// As [`Backend::submit`], within the client's fair share if the backend has a queue.
+    fn submit_for(&self, _client: ClientId, op: Op, waiter: Waiter) {
+        self.submit(op, waiter);
     }
 
     /// Waits until the store includes every write acknowledged by any member before the call (a linearizable read's
@@ -305,6 +317,17 @@ pub struct MemberInfo {
     pub client_urls: Vec<String>,
     /// Whether it is a learner, which has no vote.
     pub is_learner: bool,
+}
+
+/// Peer URLs as text, each as a member spells the same address, if one does: the node compares texts.
+#[must_use]
+pub fn spelled_as_known(addresses: &[Address], members: &[MemberInfo]) -> Vec<String> {
+    let known: Vec<Address> =
+        members.iter().flat_map(|member| &member.peer_urls).filter_map(|url| url.parse().ok()).collect();
+    addresses
+        .iter()
+        .map(|address| known.iter().find(|known| *known == address).unwrap_or(address).to_string())
+        .collect()
 }
 
 /// The TTL of a lease.

@@ -2,6 +2,7 @@
 
 use synod_api::Method;
 
+use crate::call::record::{first_key, printable};
 use crate::http::fuzzing;
 pub use crate::http2::fuzzing::connection;
 
@@ -10,4 +11,13 @@ pub fn json(bytes: &[u8]) {
     let Some((which, text)) = bytes.split_first() else { return };
     let method = Method::ALL[usize::from(*which) % Method::ALL.len()];
     fuzzing::json(text, method.input());
+}
+
+/// A request in protobuf, for the search of the key that the log names.
+pub fn logged_key(message: &[u8]) {
+    for key in
+        [Method::Put, Method::Txn, Method::Watch].into_iter().filter_map(|method| first_key(method, message))
+    {
+        assert!(!printable(key).contains(char::is_control));
+    }
 }

@@ -6,6 +6,7 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
@@ -18,6 +19,7 @@ use tokio::sync::mpsc;
 
 use crate::backend::Backend;
 use crate::body::Body;
+use crate::call::origin::Remote;
 use crate::http::{Front, route};
 
 /// Bytes of a request's line and headers while the system clock is before 1970 or after 9999.
@@ -27,11 +29,12 @@ const HEAD_BYTES_MAX: u64 = 65_536;
 pub(crate) async fn serve<B: Backend>(
     front: &Front<B>,
     stream: impl AsyncRead + AsyncWrite,
+    remote: Arc<Remote>,
 ) -> io::Result<()> {
     let (reader, mut writer) = tokio::io::split(stream);
     let mut reader = BufReader::new(reader);
     let head = tokio::time::timeout(front.limits.header_timeout, read_head(&mut reader)).await??;
-    let (request, length) = match parse(&head) {
+    let (mut request, length) = match parse(&head) {
         Ok(parsed) => parsed,
         Err(status) => {
             let mut refusal = Response::new(Body::empty());
@@ -39,6 +42,7 @@ pub(crate) async fn serve<B: Backend>(
             return write_response(&mut writer, &Method::GET, refusal).await;
         }
     };
+    request.extensions_mut().insert(remote);
     let (frames, mut received) = mpsc::channel(1);
     let body = StreamBody::new(futures_util::stream::poll_fn(move |context| received.poll_recv(context)));
     let responding = async {

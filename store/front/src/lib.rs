@@ -8,6 +8,7 @@
 //! | [`listener`] | connections: HTTP/2 or HTTP/1.1, with their limits |
 //! | [`tls`] | TLS for those connections |
 //! | `http1_fallback` | HTTP/1 while the system clock is before 1970 or after 9999 |
+//! | `websocket` | streams of the JSON gateway over WebSocket |
 //! | `http2` | an HTTP/2 connection and its streams |
 //! | [`http`] | routes: gRPC, the JSON gateway, health and metrics pages |
 //! | [`grpc`] | gRPC's framing and metadata |
@@ -15,6 +16,7 @@
 //! | `convert` | conversion between etcd's messages and the store's operations |
 //! | [`backend`] | the interface to the replica |
 //! | [`call`] | the parts of a call, over any transport |
+//! | [`fairness`] | sharing capacity under overload |
 //! | [`contract`] | the guarantees of a protocol, and the errors for the rest |
 //! | [`spans`] | distributed tracing |
 //! | [`metrics`], [`status`], [`values`], `background` | metrics, gRPC status, parsing of flags, background threads |
@@ -26,6 +28,7 @@ pub mod body;
 pub mod call;
 pub mod contract;
 pub mod convert;
+pub mod fairness;
 pub mod fuzzing;
 pub mod grpc;
 pub mod http;
@@ -40,3 +43,4 @@ pub mod spans;
 pub mod status;
 pub mod tls;
 pub mod values;
+mod websocket;

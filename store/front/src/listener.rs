@@ -11,10 +11,12 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use http::{HeaderValue, header};
+use http::{HeaderValue, Request, StatusCode, header};
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use synod_http2::frame::PREFACE;
 use synod_net::descriptors::PortKind;
@@ -26,11 +28,11 @@ use tokio::sync::watch;
 use tokio_util::either::Either;
 
 use crate::backend::Backend;
-use crate::call::admission::Client;
+use crate::call::origin::Remote;
 use crate::call::stream::poll_once;
 use crate::http::{Front, Scope, date, route};
-use crate::http1_fallback;
 use crate::tls::{self, PlainText, Stream};
+use crate::{http1_fallback, websocket};
 
 /// The pause after a failed `accept`: usually the process is out of file descriptors, and a retry at once would spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -81,11 +83,10 @@ pub async fn serve_listener<B: Backend>(
     let serve = |connections: &mut tokio::task::JoinSet<()>, stream: Accepted, peer: String| {
         while connections.try_join_next().is_some() {}
         let Some(slot) = kind.admit(&peer, connections.len(), front.limits.connections_max) else { return };
-        let client = Client::connected();
         let (front, tls, stopping) = (front.clone(), tls.clone(), serving.clone());
         connections.spawn(async move {
             serve_connection(&front, tls, plain, stream, peer, stopping).await;
-            drop((slot, client));
+            drop(slot);
         });
     };
     loop {
@@ -163,6 +164,7 @@ async fn serve_stream<B: Backend, S: Stream>(
         // On shutdown, a new client gets a moment to send its first request; an idle one does not delay the shutdown.
         () = last_word(&mut stopping) => return,
     };
+    let remote = Remote::new(&front.service.clients, peer, certificate_name);
     let outcome = match decided {
         // Closes a connection that does not begin with a known protocol in time.
         Err(_) | Ok(Err(_)) => return,
@@ -170,14 +172,14 @@ async fn serve_stream<B: Backend, S: Stream>(
             let begun = said.split_off(PREFACE.len());
             // `begun` holds the bytes read so far. The HTTP/2 connection reads the rest, and yields to other tasks
             // itself.
-            let serving = crate::http2::serve(front, stream, certificate_name, &begun, stopping);
+            let serving = crate::http2::serve(front, stream, remote, &begun, stopping);
             tokio::task::unconstrained(serving).await.map_err(|fault| fault.to_string())
         }
         // Closed without a response, as by etcd: a client with an invalid HTTP/2 preface could not read one of HTTP/1.
         Ok(Ok(false)) if is_other_protocol(&said) => return,
         Ok(Ok(false)) => {
             tls::log_refused_tls(&said, peer);
-            serve_http1(front, PrefixedStream { said: said.into(), stream }, stopping).await
+            serve_http1(front, PrefixedStream { said: said.into(), stream }, remote, stopping).await
         }
     };
     if let Err(error) = outcome {
@@ -218,6 +220,7 @@ fn is_other_protocol(said: &[u8]) -> bool {
 async fn serve_http1<B: Backend>(
     front: &Arc<Front<B>>,
     stream: PrefixedStream<impl Stream>,
+    remote: Arc<Remote>,
     mut stopping: watch::Receiver<bool>,
 ) -> Result<(), String> {
     #[cfg(target_os = "linux")]
@@ -226,21 +229,26 @@ async fn serve_http1<B: Backend>(
     }
     // hyper reads the clock in its first poll. A clock that is set back later does no harm.
     if date(SystemTime::now()).is_none() {
-        let drained = async {
-            last_word(&mut stopping).await;
-            tokio::time::sleep(front.limits.drain).await;
-        };
         return tokio::select! {
             // Boxed, so that other connections do not pay for its size.
-            ended = Box::pin(http1_fallback::serve(front, stream)) => ended.map_err(|error| error.to_string()),
-            () = drained => Ok(()),
+            ended = Box::pin(http1_fallback::serve(front, stream, remote)) => ended.map_err(|error| error.to_string()),
+            () = drained(front, &mut stopping) => Ok(()),
         };
     }
-    let (front_of_requests, closing) = (front.clone(), stopping.clone());
-    let service = service_fn(move |request| {
-        let (front, closing) = (front_of_requests.clone(), closing.clone());
-        async move {
-            let mut response = route(&front, request).await;
+    let closing = stopping.clone();
+    // The request that has turned the connection into a WebSocket.
+    let upgrade = Mutex::new(None);
+    let service = service_fn(|mut request: Request<Incoming>| {
+        request.extensions_mut().insert(remote.clone());
+        async {
+            if websocket::is_requested(front, &request) {
+                let mut request = request.map(drop);
+                let response = websocket::handshake(front, &mut request);
+                *upgrade.lock() =
+                    (response.status() == StatusCode::SWITCHING_PROTOCOLS).then(|| Box::new(request));
+                return Ok(response);
+            }
+            let mut response = route(front, request).await;
             if *closing.borrow() {
                 // Announces the close: without it, the client's next request could be lost.
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -251,16 +259,29 @@ async fn serve_http1<B: Backend>(
     let mut builder = http1::Builder::new();
     // `route` sets Date, because it works with a simulated clock as well.
     builder.auto_date_header(false).timer(TokioTimer::new()).header_read_timeout(front.limits.header_timeout);
-    let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
+    let mut connection =
+        std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());
     tokio::select! {
         biased;
-        ended = connection.as_mut() => return ended.map_err(|error| error.to_string()),
-        () = last_word(&mut stopping) => {}
+        ended = connection.as_mut() => ended.map_err(|error| error.to_string())?,
+        () = last_word(&mut stopping) => {
+            connection.as_mut().graceful_shutdown();
+            // Requests still in flight after this are cut off.
+            let _ = tokio::time::timeout(front.limits.drain, connection).await;
+            return Ok(());
+        }
     }
-    connection.as_mut().graceful_shutdown();
-    // Requests still in flight after this are cut off.
-    let _ = tokio::time::timeout(front.limits.drain, connection).await;
-    Ok(())
+    let Some(request) = upgrade.lock().take() else { return Ok(()) };
+    tokio::select! {
+        ended = Box::pin(websocket::serve(front, *request)) => ended.map_err(|error| error.to_string()),
+        () = drained(front, &mut stopping) => Ok(()),
+    }
+}
+
+/// Resolves at shutdown, once requests in flight have had their time.
+async fn drained<B>(front: &Front<B>, stopping: &mut watch::Receiver<bool>) {
+    last_word(stopping).await;
+    tokio::time::sleep(front.limits.drain).await;
 }
 
 /// An HTTP/1 stream whose first bytes were read already.

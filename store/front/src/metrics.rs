@@ -12,11 +12,13 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use synod_api::Method;
+use synod_net::Histogram;
 use synod_net::descriptors::PortKind;
-use synod_net::{Histogram, Throttle};
 
 use crate::call::metadata::Metadata;
+use crate::call::origin::Origin;
 use crate::call::payload::Payload;
+use crate::call::record::Record;
 use crate::spans::{Span, Tracer};
 use crate::status::{CODES, Code, Status};
 
@@ -143,6 +145,15 @@ pub(crate) fn write_connections(page: &mut Page) {
     );
 }
 
+/// Writes when the certificates in use expire. Reads their files.
+pub(crate) fn write_certificates(page: &mut Page) {
+    let name = "synod_certificate_expiry_timestamp_seconds";
+    page.family(name, Kind::Gauge, "When the first certificate in a file expires, in seconds since 1970.");
+    for (file, expiry) in synod_tls::certificate_expiries() {
+        page.sample(name, &[("file", &file.to_string_lossy())], expiry);
+    }
+}
+
 /// Distinct client versions in the metrics; further ones share one label.
 const CLIENT_VERSIONS_MAX: usize = 32;
 
@@ -217,6 +228,7 @@ impl Metrics {
     /// As [`Metrics::start`], with the call's version and span, if it has them.
     pub(crate) fn start_call(self: &std::sync::Arc<Self>, method: Method, metadata: &Metadata) -> Tally {
         let mut tally = self.start(method, metadata.client_version());
+        tally.record.origin = metadata.origin.clone();
         if let Some(tracer) = &self.tracer {
             tally.span = tracer.begin(method, metadata.parent.as_deref());
         }
@@ -232,7 +244,7 @@ impl Metrics {
         let begun = (self.handling.is_some() || number.is_multiple_of(TIMED_EVERY)).then(Instant::now);
         Tally {
             metrics: self.clone(),
-            method,
+            record: Record::new(method, Origin::default()),
             begun,
             coarse: coarse_millis(),
             code: Code::Canceled,
@@ -379,7 +391,7 @@ fn coarse_millis() -> u32 {
 /// A call in progress; counted as handled when dropped, and as cancelled unless [`Tally::end`] gave another code.
 pub struct Tally {
     metrics: std::sync::Arc<Metrics>,
-    method: Method,
+    pub(crate) record: Record,
     begun: Option<Instant>,
     /// When it began, by [`coarse_millis`].
     coarse: u32,
@@ -388,17 +400,6 @@ pub struct Tally {
 }
 
 impl Tally {
-    #[cold]
-    fn log_slow(&self, took_ms: u32) {
-        static SLOW: Throttle = Throttle::new();
-        if self.method.shape() == synod_api::Shape::Unary
-            && !self.method.waits_for_others()
-            && let Some(others) = SLOW.event()
-        {
-            tracing::warn!(method = self.method.path(), took_ms, others, "request stats: it took too long");
-        }
-    }
-
     /// The metrics that count this call.
     #[must_use]
     pub fn metrics(&self) -> &Metrics {
@@ -412,12 +413,18 @@ impl Tally {
 
     /// Ends the call with the status code of its response.
     pub fn end_with(self, answer: &Result<Payload, Status>) {
-        match answer {
-            Ok(payload) => {
-                self.metrics.sent_bytes.fetch_add(payload.len() as u64, Relaxed);
-                self.end(Code::Ok);
-            }
-            Err(status) => self.end(status.code),
+        if let Ok(payload) = answer {
+            self.metrics.sent_bytes.fetch_add(payload.len() as u64, Relaxed);
+        }
+        self.end_with_length(answer.as_ref().map(Payload::len));
+    }
+
+    /// The same for a response of this length that does not count as gRPC traffic.
+    pub(crate) fn end_with_length(mut self, answer: Result<usize, &Status>) {
+        self.record.response_bytes = answer.unwrap_or(0) as u32;
+        self.code = answer.map_or_else(|status| status.code, |_| Code::Ok);
+        if let (Err(status), Code::ResourceExhausted) = (answer, self.code) {
+            self.record.log_refusal(status);
         }
     }
 }
@@ -427,20 +434,21 @@ impl Drop for Tally {
         if let (Some(span), Some(tracer)) = (self.span.take(), &self.metrics.tracer) {
             tracer.end(*span, self.code);
         }
-        self.metrics.handled[self.method as usize][self.code as usize].fetch_add(1, Relaxed);
+        self.metrics.handled[self.record.method as usize][self.code as usize].fetch_add(1, Relaxed);
         if let Some(took) = self.begun.map(|begun| begun.elapsed()) {
             if let Some(handling) = &self.metrics.handling {
-                handling[self.method as usize].observe(took);
+                handling[self.record.method as usize].observe(took);
             }
-            match self.method {
+            match self.record.method {
                 Method::Range => self.metrics.read_latency.observe(took),
                 Method::Put | Method::DeleteRange | Method::Txn => self.metrics.write_latency.observe(took),
                 _ => {}
             }
         }
         let took = coarse_millis().wrapping_sub(self.coarse);
+        self.record.end(self.code, took);
         if took >= self.metrics.slow_unary_ms {
-            self.log_slow(took);
+            self.record.log_slow(self.code, took);
         }
     }
 }

@@ -247,7 +247,8 @@ impl From<OpError> for Status {
             | OpError::InvalidAuthManagement => Status::new(Code::InvalidArgument, error.to_string()),
             OpError::PermissionDenied => Status::new(Code::PermissionDenied, error.to_string()),
             OpError::TokenInvalid => Status::new(Code::Unauthenticated, error.to_string()),
-            OpError::UserExists
+            OpError::TooManyQuotas
+            | OpError::UserExists
             | OpError::UserNotFound
             | OpError::RoleExists
             | OpError::RoleNotFound

@@ -229,7 +229,7 @@ fn take_ten(wire: &mut Wire, keys: usize) {
     assert!(bytes > 10 * keys * (12 + 256), "ten whole answers, not {bytes} bytes");
 }
 
-/// More concurrent writes than a member carries out in half a second: each gets a response, some of them "too many
+/// More concurrent writes than a member queues: each gets a response, some of them "too many
 /// requests", and exactly the successful ones are stored.
 #[test]
 fn excess_writes_are_refused() {

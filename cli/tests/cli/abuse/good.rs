@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
-use crate::common::{CallError, Client, Cluster, base64, eventually};
+use crate::common::{Client, Cluster, base64};
 
 /// A request times out after two election timeouts. A single member elects itself without waiting for one.
 const PATIENT: &str = "--election-timeout=20000";
@@ -60,7 +60,7 @@ impl Victim {
         let growth = self.peak().saturating_sub(before);
         println!("grew by {growth} MB at most, of {growth_max} allowed");
         assert!(growth <= growth_max, "it grew by {growth} MB, and {growth_max} are allowed");
-        patiently(|| self.client().put("after", "all"));
+        self.client().put("after", "all").expect("it serves");
         let log = self.cluster.members[0].log();
         assert!(!log.contains("panic"), "{log}");
     }
@@ -72,15 +72,6 @@ pub(crate) struct Good {
     working: JoinHandle<()>,
 }
 
-/// Makes a call until it is admitted: a refused client waits and retries.
-fn patiently<T>(mut call: impl FnMut() -> Result<T, CallError>) -> T {
-    eventually("a good client is admitted", || match call() {
-        Ok(answer) => Some(answer),
-        Err(CallError::Refused(why)) if why["code"] == 8 => None,
-        Err(why) => panic!("a good client's call: {why:?}"),
-    })
-}
-
 impl Good {
     pub(crate) fn at(port: u16) -> Good {
         let stop = Arc::new(AtomicBool::new(false));
@@ -90,8 +81,8 @@ impl Good {
             // At least once, however short the attack is.
             for round in 0_u64.. {
                 let value = round.to_string();
-                patiently(|| client.put("good", &value));
-                let read = patiently(|| client.read("good"));
+                client.put("good", &value).expect("a quiet client is never refused");
+                let read = client.read("good").expect("a quiet client is never refused");
                 assert_eq!(read, Some(base64(&value)), "a good client reads what it wrote");
                 if is_stopped.load(Ordering::Relaxed) {
                     break;

@@ -33,8 +33,6 @@ enum Needs {
     Nothing,
     /// Any user.
     Name,
-    /// Any user with a token that is not older than the last change of users.
-    FreshName,
     /// To be the user, or to have the role, of the request.
     Self_,
     /// Permissions for the keys of the request.
@@ -53,7 +51,7 @@ fn needs(method: Method) -> Needs {
         "v3lockpb.Lock" | "v3electionpb.Election" | "etcdserverpb.Watch" => Needs::Keys,
         "etcdserverpb.KV" if method != Method::Compact => Needs::Keys,
         "etcdserverpb.Lease" if method != Method::LeaseGrant => Needs::Keys,
-        "etcdserverpb.Lease" => Needs::FreshName,
+        "etcdserverpb.Lease" => Needs::Name,
         _ => match method {
             Method::Authenticate | Method::AuthStatus => Needs::Nothing,
             Method::Status | Method::Alarm | Method::MemberList => Needs::Name,
@@ -70,8 +68,8 @@ fn expected(method: Method, who: Who, jwt: bool) -> Outcome {
         (_, Who::Nobody) => Outcome::NoName,
         (_, Who::Bad) => Outcome::BadToken,
         (_, Who::Stale) if !jwt => Outcome::BadToken,
-        (Needs::Keys | Needs::FreshName, Who::Stale) => Outcome::OldToken,
-        (Needs::Name | Needs::FreshName, _) => Outcome::LetIn,
+        (Needs::Keys, Who::Stale) => Outcome::OldToken,
+        (Needs::Name, _) => Outcome::LetIn,
         (_, Who::Without) => Outcome::Denied,
         (Needs::Root, Who::With | Who::Stale) => Outcome::Denied,
         (Needs::Self_ | Needs::Keys, Who::With | Who::Stale) | (_, Who::Root) => Outcome::LetIn,
@@ -117,9 +115,12 @@ fn request(method: Method, who: Who, lease: i64) -> Value {
         Method::Leader | Method::Observe => json!({ "name": key }),
         Method::Unlock => json!({ "key": key }),
         Method::Proclaim | Method::Resign => json!({ "leader": leader }),
-        Method::Usage => json!({ "prefix": key }),
+        Method::Usage | Method::QuotaRemove => json!({ "prefix": key }),
         Method::Reflection => json!({ "list_services": "" }),
-        Method::LeaseLeases
+        Method::QuotaSet => json!({ "prefix": key, "max_keys": 1 }),
+        Method::QuotaList
+        | Method::Clients
+        | Method::LeaseLeases
         | Method::Status
         | Method::Alarm
         | Method::Defragment

@@ -79,7 +79,10 @@ fn an_unreadable_revocation_list_admits_nobody() {
     assert_eq!(admitted(revoked), [true; 2]);
     let list = cluster.directory().join("list.crl");
     let whole = fs::read(&list).expect("read");
-    for damaged in [&b""[..], b"no list", &whole[..whole.len() - 1]] {
+    // A second list in DER, or under a label that PEM readers skip.
+    let mixed = [empty.pem("crl").as_bytes(), b"\x30\x03\x02\x01\x01"].concat();
+    let mislabeled = empty.pem("crl") + &revoked.pem("crl").replace("X509 CRL", "CRL");
+    for damaged in [&b""[..], b"no list", &whole[..whole.len() - 1], &mixed, mislabeled.as_bytes()] {
         fs::write(&list, damaged).expect("written");
         assert_eq!(admitted(empty), [false; 2]);
     }
@@ -133,4 +136,37 @@ fn generated_certificates_drop_the_demand_for_certificates() {
     }
     cluster.await_ready();
     assert!(cluster.members[0].log().contains("--peer-client-cert-auth has no effect"));
+}
+
+/// Members get their certificates before they listen with TLS: they serve, warn, and report when those expire.
+#[test]
+fn plain_peers_may_have_their_certificates() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let ca = Authority::new(directory.path(), "ours");
+    let [certificate, key] = ca.sign(directory.path(), "peer");
+    let trusted = ca.file.display().to_string();
+    let cluster = Cluster::start(
+        2,
+        &[
+            "--peer-client-cert-auth",
+            "--peer-cert-file",
+            &certificate,
+            "--peer-key-file",
+            &key,
+            "--peer-trusted-ca-file",
+            &trusted,
+        ],
+    );
+    let member = &cluster.members[0];
+    member.await_log("whoever reaches it needs no certificate");
+    let expiry = |file: &str| {
+        member.metric(&format!("synod_certificate_expiry_timestamp_seconds{{file=\"{file}\"}}")).expect(file)
+    };
+    let now = std::time::UNIX_EPOCH.elapsed().expect("a clock").as_secs();
+    assert!(expiry(&trusted) > now);
+    let expired = Case::named("leaf: expired");
+    fs::write(&certificate, expired.pem("chain")).expect("written");
+    assert!(expiry(&certificate) > now, "without its key, the new certificate is not in use");
+    fs::write(&key, expired.pem("key")).expect("written");
+    assert!(expiry(&certificate) < now);
 }

@@ -16,8 +16,10 @@ spec:
     metadata:
       labels: {{- include "synod.labels" . | nindent 8 }}
       annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "2381"
+        {{- $scraping := dict "prometheus.io/scrape" "true" "prometheus.io/port" "2381" }}
+        {{- range $name, $value := mergeOverwrite $scraping (.Values.podAnnotations | default dict) }}
+        {{ $name | quote }}: {{ $value | quote }}
+        {{- end }}
     spec:
       # Variables of other services must not look like etcd's.
       enableServiceLinks: false
@@ -30,6 +32,12 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ . | quote }}
+      {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}

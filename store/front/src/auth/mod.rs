@@ -36,6 +36,8 @@ pub enum TokenKind {
     },
     /// Signed JSON Web Tokens.
     Jwt(Arc<Jwt>),
+    /// None: only certificates identify users.
+    Disabled,
 }
 
 impl Default for AuthOptions {

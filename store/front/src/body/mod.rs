@@ -21,6 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use self::pieces::BackgroundPieces;
 use crate::backend::Backend;
+use crate::call::clients::Load;
 use crate::call::payload::{Payload, Pieces, put_prefix};
 use crate::call::session;
 use crate::call::stream::{Handler, Outbox};
@@ -233,6 +234,9 @@ impl Streaming {
                 continue;
             }
             if let Some(payload) = self.outbox.take() {
+                if let Some(tally) = &self.tally {
+                    tally.record.origin.add(Load { sent_bytes: payload.len() as u64, ..Load::default() });
+                }
                 self.rendering = self.form.message(payload, &mut self.frames);
                 continue;
             }

@@ -23,6 +23,8 @@ const UNCOUNTED: usize = 16 * 1024;
 pub struct MemoryBudget {
     held: AtomicUsize,
     bytes_max: usize,
+    /// For the part of one connection: the budget of all.
+    whole: Option<Arc<MemoryBudget>>,
 }
 
 /// The bytes held for one request or connection; returned to the budget when dropped.
@@ -36,7 +38,33 @@ impl MemoryBudget {
     /// A budget of `bytes_max` bytes.
     #[must_use]
     pub fn new(bytes_max: usize) -> MemoryBudget {
-        MemoryBudget { held: AtomicUsize::new(0), bytes_max }
+        MemoryBudget { held: AtomicUsize::new(0), bytes_max, whole: None }
+    }
+
+    /// The part of one connection. It may hold four times what is still free, so a flood always leaves room for others.
+    pub(crate) fn part(self: &Arc<Self>) -> Arc<MemoryBudget> {
+        Arc::new(MemoryBudget { whole: Some(self.clone()), ..MemoryBudget::new(self.bytes_max) })
+    }
+
+    fn take(&self, bytes: usize) -> bool {
+        let held = self.held.fetch_add(bytes, Relaxed);
+        let fits = match &self.whole {
+            None => held + bytes <= self.bytes_max,
+            Some(whole) => {
+                held / 4 <= whole.bytes_max.saturating_sub(whole.held.load(Relaxed)) && whole.take(bytes)
+            }
+        };
+        if !fits {
+            self.held.fetch_sub(bytes, Relaxed);
+        }
+        fits
+    }
+
+    fn release(&self, bytes: usize) {
+        self.held.fetch_sub(bytes, Relaxed);
+        if let Some(whole) = &self.whole {
+            whole.release(bytes);
+        }
     }
 
     /// Whether more than half of the budget is in use, so that each connection should buffer less.
@@ -60,13 +88,11 @@ impl Share {
     pub fn set(&mut self, bytes: usize) -> Result<(), Status> {
         let bytes = if bytes > UNCOUNTED { bytes } else { 0 };
         if bytes > self.bytes {
-            let more = bytes - self.bytes;
-            if self.intake.held.fetch_add(more, Relaxed) + more > self.intake.bytes_max {
-                self.intake.held.fetch_sub(more, Relaxed);
+            if !self.intake.take(bytes - self.bytes) {
                 return Err(status::too_many_requests());
             }
         } else if bytes < self.bytes {
-            self.intake.held.fetch_sub(self.bytes - bytes, Relaxed);
+            self.intake.release(self.bytes - bytes);
         }
         self.bytes = bytes;
         Ok(())
@@ -90,7 +116,7 @@ impl Share {
 impl Drop for Share {
     fn drop(&mut self) {
         if self.bytes > 0 {
-            self.intake.held.fetch_sub(self.bytes, Relaxed);
+            self.intake.release(self.bytes);
         }
     }
 }
@@ -112,5 +138,20 @@ mod tests {
         other.set(UNCOUNTED + 1).unwrap();
         drop(other);
         assert_eq!(intake.held.load(Relaxed), 0);
+    }
+
+    /// A connection that takes all it can leaves room for another, and returns everything.
+    #[test]
+    fn a_connection_leaves_room() {
+        let whole = Arc::new(MemoryBudget::new(100 << 20));
+        let take = |part: &Arc<MemoryBudget>| {
+            let mut share = part.share();
+            share.set(1 << 20).ok().map(|()| share)
+        };
+        let greedy = whole.part();
+        let held: Vec<_> = std::iter::from_fn(|| take(&greedy)).collect();
+        assert!(held.len() >= 80 && take(&whole.part()).is_some());
+        drop(held);
+        assert_eq!(whole.held.load(Relaxed), 0);
     }
 }

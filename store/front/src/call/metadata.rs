@@ -3,19 +3,22 @@
 //! `synod-consistency`, `synod-session` and `synod-max-staleness` are extensions. A call with any of them gets a
 //! session token in its response; a stock etcd client sends none and pays nothing.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue};
 
 use super::session::{self, Token};
+use crate::call::origin::{Origin, Remote};
 use crate::contract::Level;
 use crate::spans::Parent;
 use crate::status::{self, Code, Status};
 use crate::values;
 
 /// The metadata that affects a call.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Metadata {
+    pub(crate) origin: Origin,
     /// `hasleader: true`: fail the call, or end the stream, while there is no leader.
     pub leader_required: bool,
     /// `synod-...`.
@@ -50,10 +53,6 @@ pub struct Credentials {
     /// The common name in the certificate that the client has shown; over gRPC alone, as in etcd.
     pub certificate_name: Option<String>,
 }
-
-/// The common name in a client's certificate, which travels with a request.
-#[derive(Clone, Debug)]
-pub(crate) struct CertificateName(pub(crate) String);
 
 /// The beginning of `client-api-version`, used for metrics only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -105,6 +104,13 @@ impl Metadata {
             metadata.extensions.wants_token |= ours;
         }
         Ok(metadata)
+    }
+
+    /// The same for a gRPC call on this connection.
+    pub(crate) fn over_grpc(mut self, remote: Option<&Arc<Remote>>) -> Metadata {
+        self.credentials.certificate_name = remote.and_then(|remote| remote.certificate_name.clone());
+        self.origin = Origin::new(remote);
+        self
     }
 
     /// The consistency level of a read; `serializable` is etcd's request field for a possibly stale read.

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 
 use super::completions::ConnectionCall;
 use super::payload::Payload;
+use crate::call::record::Record;
 use crate::status::{Code, Status};
 
 /// A running streaming call; its result is the status of the stream.
@@ -71,12 +72,20 @@ pub trait Source: Send {
 }
 
 /// The requests of a streaming call.
-pub struct Inbox(Box<dyn Source>);
+pub struct Inbox {
+    source: Box<dyn Source>,
+    record: Option<Box<Record>>,
+}
 
 impl Inbox {
     /// Requests from `source`.
     pub fn new(source: impl Source + 'static) -> Inbox {
-        Inbox(Box::new(source))
+        Inbox { source: Box::new(source), record: None }
+    }
+
+    /// Counts and logs each request.
+    pub(crate) fn recorded(self, record: Record) -> Inbox {
+        Inbox { record: Some(Box::new(record)), ..self }
     }
 
     /// The next message; `None` at the end of the requests. Cancel-safe.
@@ -84,7 +93,11 @@ impl Inbox {
     /// # Errors
     /// The data is not a valid message, or the client disconnected.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        self.0.next().await
+        let message = self.source.next().await?;
+        if let (Some(record), Some(message)) = (&mut self.record, &message) {
+            record.streamed(message);
+        }
+        Ok(message)
     }
 
     /// The first request of a stream that must have one.

@@ -22,7 +22,9 @@ use crate::body;
 use crate::body::{Body, GrpcForm, Upload};
 use crate::call::budget::Share;
 use crate::call::completions::ConnectionCall;
-use crate::call::metadata::{CertificateName, Metadata};
+use crate::call::metadata::Metadata;
+use crate::call::payload::Payload;
+use crate::call::record::Record;
 use crate::call::session;
 use crate::call::stream::{Handler, Inbox, Outbox, Source, no_request, poll_once};
 use crate::service::{CONFIRMATIONS, Service};
@@ -64,17 +66,13 @@ pub async fn serve<B: Backend>(
         return refuse(&Status::new(Code::Unimplemented, why));
     }
     let metadata = match Metadata::read(request.headers()) {
-        Ok(mut metadata) => {
-            let shown = request.extensions_mut().remove::<CertificateName>();
-            metadata.credentials.certificate_name = shown.map(|shown| shown.0);
-            metadata
-        }
+        Ok(metadata) => metadata.over_grpc(request.extensions().get()),
         Err(status) => {
             service.metrics().start(method, None).end(status.code);
             return refuse(&status);
         }
     };
-    let tally = service.metrics().start_call(method, &metadata);
+    let mut tally = service.metrics().start_call(method, &metadata);
     let message_max = service.options().request_bytes_max + OVERHEAD;
     let connection = request.extensions_mut().remove::<ConnectionCall>();
     let frames = Frames {
@@ -84,19 +82,17 @@ pub async fn serve<B: Backend>(
     };
     match method.shape() {
         Shape::Unary => {
+            let calling = unary(service, &mut tally.record, &metadata, frames);
             let answer = match metadata.timeout {
-                None => unary(service, method, &metadata, frames).await,
-                Some(timeout) => {
-                    match tokio::time::timeout(timeout, unary(service, method, &metadata, frames)).await {
-                        Ok(answer) => answer,
-                        Err(_) => Err(status::deadline_exceeded()),
-                    }
-                }
+                None => calling.await,
+                Some(timeout) => tokio::time::timeout(timeout, calling)
+                    .await
+                    .unwrap_or_else(|_| Err(status::deadline_exceeded())),
             };
+            tally.end_with(&answer);
             match answer {
-                Ok(body) => {
-                    tally.end(Code::Ok);
-                    let mut response = respond(body);
+                Ok(payload) => {
+                    let mut response = respond(Body::unary(payload));
                     if metadata.extensions.wants_token {
                         response.headers_mut().insert(session::HEADER, service.token());
                     }
@@ -105,10 +101,7 @@ pub async fn serve<B: Backend>(
                     }
                     response
                 }
-                Err(status) => {
-                    tally.end(status.code);
-                    refuse(&status)
-                }
+                Err(status) => refuse(&status),
             }
         }
         Shape::ServerStream | Shape::BidiStream => {
@@ -134,16 +127,14 @@ pub async fn serve<B: Backend>(
 
 async fn unary<B: Backend>(
     service: &Arc<Service<B>>,
-    method: Method,
+    record: &mut Record,
     metadata: &Metadata,
     mut frames: Frames<impl Upload>,
-) -> Result<Body, Status> {
+) -> Result<Payload, Status> {
     let message = frames.only().await?;
-    let metrics = service.metrics();
-    metrics.received_bytes.fetch_add(message.len() as u64, Relaxed);
-    let payload = service.unary(method, metadata, message).await?;
-    metrics.sent_bytes.fetch_add(payload.len() as u64, Relaxed);
-    Ok(Body::unary(payload))
+    record.received(&message);
+    service.metrics().received_bytes.fetch_add(message.len() as u64, Relaxed);
+    service.unary(record.method, metadata, message).await
 }
 
 fn unknown(path: &str) -> Status {

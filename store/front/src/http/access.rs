@@ -36,6 +36,16 @@ impl Access {
         None
     }
 
+    /// The refusal of a WebSocket. Browsers do not apply CORS to it, so the server has to.
+    pub(crate) fn refuse_websocket<T>(&self, request: &Request<T>) -> Option<Response<Body>> {
+        if foreign_origin(request).is_none_or(|origin| is_listed(&self.origins, origin)) {
+            return self.answer(request);
+        }
+        let mut response = Response::new(Body::full("rejected: the origin is not on the list of --cors\n"));
+        *response.status_mut() = StatusCode::FORBIDDEN;
+        Some(response)
+    }
+
     /// Adds the CORS headers, if the origin is allowed.
     pub(super) fn dress(&self, origin: Option<HeaderValue>, headers: &mut HeaderMap) {
         let allowed = match &origin {
@@ -58,6 +68,13 @@ impl<B> Front<B> {
         let access = Access::new(Vec::new(), self.access.origins.clone());
         Front { service: self.service.clone(), access, ..*self }
     }
+}
+
+/// The origin of an HTTP/1 request that a page of another server has sent.
+pub(crate) fn foreign_origin<T>(request: &Request<T>) -> Option<&str> {
+    let origin = request.headers().get(header::ORIGIN)?.to_str().unwrap_or_default();
+    let both = origin.split_once("://").zip(request.headers().get(header::HOST));
+    both.is_none_or(|((_, authority), host)| host != authority).then_some(origin)
 }
 
 fn is_listed(list: &[String], name: &str) -> bool {

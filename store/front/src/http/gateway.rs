@@ -21,7 +21,9 @@ use crate::background::{AT_ONCE_BYTES, run_if_large, run_short};
 use crate::body::{Body, Form, FrameQueue, Upload};
 use crate::call::budget::Share;
 use crate::call::metadata::Metadata;
+use crate::call::origin::Origin;
 use crate::call::payload::{Payload, Pieces};
+use crate::call::record::Record;
 use crate::call::session;
 use crate::call::stream::{Handler, Inbox, Outbox, Source};
 use crate::service::{CONFIRMATIONS, Service};
@@ -42,20 +44,21 @@ pub(super) async fn serve<B: Backend>(
     if request.method() != http::Method::POST {
         return refuse(&Status::new(Code::Unimplemented, "Method Not Allowed"));
     }
-    let metadata = match Metadata::read(request.headers()) {
+    let mut metadata = match Metadata::read(request.headers()) {
         Ok(metadata) => metadata,
         Err(status) => return refuse(&status),
     };
+    metadata.origin = Origin::new(request.extensions().get());
     let turn = service.gateway_turn().await;
     // Base64 grows data by a third, and field names and numbers need space too.
     let body_max = (service.options().request_bytes_max + 512 * 1024) * 2;
-    let tally = service.metrics().start_call(method, &metadata);
+    let mut tally = service.metrics().start_call(method, &metadata);
     match method.shape() {
         Shape::Unary => {
-            let answer = unary(service, method, &metadata, request.into_body(), body_max).await;
-            tally.end(answer.as_ref().map_or_else(|status| status.code, |_| Code::Ok));
+            let answer = unary(service, &mut tally.record, &metadata, request.into_body(), body_max).await;
+            tally.end_with_length(answer.as_ref().map(|(_, length)| *length));
             match answer {
-                Ok(body) => {
+                Ok((body, _)) => {
                     let mut response = respond(StatusCode::OK, body.holding(turn));
                     response.headers_mut().insert(session::HEADER, service.token());
                     if let Some(confirmations) = service.confirmations(method) {
@@ -95,13 +98,15 @@ pub(super) async fn serve<B: Backend>(
     }
 }
 
+/// The body of the response, and the length of its message.
 async fn unary<B: Backend>(
     service: &Arc<Service<B>>,
-    method: Method,
+    record: &mut Record,
     metadata: &Metadata,
     body: impl Upload,
     body_max: usize,
-) -> Result<Body, Status> {
+) -> Result<(Body, usize), Status> {
+    let method = record.method;
     let calling = async {
         let mut share = service.requests_budget().share();
         let text = tokio::time::timeout(BODY_TIMEOUT, read(body, body_max, &mut share)).await;
@@ -110,6 +115,7 @@ async fn unary<B: Backend>(
         let message = run_if_large(text.len(), move || json::to_protobuf(&text, method.input())).await??;
         // The text counts until it is parsed, which may have to wait for a thread.
         drop(share);
+        record.received(&message);
         service.unary(method, metadata, message).await
     };
     let payload = match metadata.timeout {
@@ -118,13 +124,13 @@ async fn unary<B: Backend>(
             tokio::time::timeout(timeout, calling).await.map_err(|_| status::deadline_exceeded())??
         }
     };
-    Ok(match payload {
+    let length = payload.len();
+    let body = match payload {
         Payload::Pieces(pieces @ Pieces { is_from_disk, .. }) => {
             Body::pieces(in_pieces(pieces, method.output()), is_from_disk)
         }
         complete => {
             let message = complete.message();
-            let length = message.len();
             let writing = move || {
                 let mut json = Vec::new();
                 render::from_protobuf(message, method.output(), &mut json);
@@ -132,7 +138,8 @@ async fn unary<B: Backend>(
             };
             Body::full(run_if_large(length, writing).await?)
         }
-    })
+    };
+    Ok((body, length))
 }
 
 /// Renders a large response as JSON piece by piece. Each piece is a valid message with some of the fields, and its JSON

@@ -15,6 +15,7 @@ use http_body_util::BodyExt;
 use synod_api::Method;
 
 pub use self::access::Access;
+pub(crate) use self::access::foreign_origin;
 use crate::backend::Backend;
 use crate::body::{Body, Upload};
 use crate::grpc;
@@ -106,12 +107,16 @@ pub(crate) fn date(now: SystemTime) -> Option<HeaderValue> {
     HeaderValue::from_str(&httpdate::fmt_http_date(now)).ok()
 }
 
+/// A path of the JSON gateway under its current version.
+pub(crate) fn gateway_path(path: &str) -> Option<String> {
+    path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/")).map(|rest| format!("/v3/{rest}"))
+}
+
 async fn plain<B: Backend>(front: &Front<B>, mut request: Request<impl Upload>) -> Response<Body> {
-    let path = request.uri().path();
     if front.scope.has_gateway()
-        && let Some(rest) = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"))
+        && let Some(path) = gateway_path(request.uri().path())
     {
-        return gateway::serve(&front.service, &format!("/v3/{rest}"), request).await;
+        return gateway::serve(&front.service, &path, request).await;
     }
     if request.version() == Version::HTTP_2 {
         let _ = tokio::time::timeout(UNUSED_BODY_WAIT, discard(request.body_mut())).await;

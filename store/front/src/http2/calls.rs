@@ -18,12 +18,16 @@ use super::deadlines::Deadlines;
 use super::request::Call;
 use crate::backend::Backend;
 use crate::call::completions::{CompletedCall, Completions};
+use crate::fairness::FairQueue;
 use crate::service::Service;
 use crate::service::short::{Answer, CallFuture, OpenCall, PendingRead, PendingWrite, Progress};
 use crate::status::{self, Status};
 
 /// A read barrier, and the streams of the reads that share it.
 type Barrier<'a> = Pin<Box<dyn Future<Output = (Vec<u32>, Result<(), Status>)> + Send + 'a>>;
+
+/// Reads of single keys that a connection serves in order of arrival; further ones wait by key prefix.
+const READS_IN_ORDER_MAX: usize = 1024;
 
 /// The calls of a connection that have no answer yet.
 pub(super) struct Calls<'a, B> {
@@ -38,6 +42,10 @@ pub(super) struct Calls<'a, B> {
     barriers: FuturesUnordered<Barrier<'a>>,
     /// The reads that wait only for their turn, with the result of their read barrier.
     readable: VecDeque<(u32, Result<(), Status>)>,
+    /// Those of them that could keep others waiting: ranges, and any read beyond [`READS_IN_ORDER_MAX`].
+    backlog: FairQueue<u32>,
+    /// Whether futures are polled before the backlog; they alternate.
+    prefers_running: bool,
     /// The deadlines of `writes` and `reads`.
     deadlines: Deadlines,
     running: FuturesUnordered<CallFuture<'a>>,
@@ -54,6 +62,8 @@ impl<'a, B: Backend> Calls<'a, B> {
             awaiting_barrier: Vec::new(),
             barriers: FuturesUnordered::new(),
             readable: VecDeque::new(),
+            backlog: FairQueue::default(),
+            prefers_running: false,
             deadlines: Deadlines::default(),
             running: FuturesUnordered::new(),
         }
@@ -65,7 +75,7 @@ impl<'a, B: Backend> Calls<'a, B> {
 
     /// Starts a call that arrived at `now`; returns its answer if it has one at once.
     pub(super) fn begin(&mut self, stream: u32, call: Call, body: Bytes, now: Instant) -> Option<Answer> {
-        let Call { method, metadata, timeout } = call;
+        let Call { method, metadata, timeout, .. } = call;
         let deadline = timeout.and_then(|timeout| now.checked_add(timeout));
         let call = OpenCall { stream, deadline, tally: self.service.metrics().start_call(method, &metadata) };
         self.keep(self.service.begin(call, method, metadata, body, &self.completions))
@@ -84,7 +94,7 @@ impl<'a, B: Backend> Calls<'a, B> {
                 self.keep_read(read);
             }
             Progress::Readable(read) => {
-                self.readable.push_back((read.call.stream, Ok(())));
+                self.backlog.push(read.flow(), read.call.stream);
                 self.keep_read(read);
             }
             Progress::Running(future) => self.running.push(future),
@@ -97,13 +107,26 @@ impl<'a, B: Backend> Calls<'a, B> {
         self.reads.insert(read.call.stream, read);
     }
 
-    /// Prepares a series of [`Calls::next_answer`]: takes the outcomes of writes, and requests one read barrier for the reads
+    /// Prepares a series of [`Calls::next_answer`]: takes the outcomes of writes and barriers, and requests one read barrier for the reads
     /// that have arrived.
     pub(super) fn refresh(&mut self, context: &mut Context<'_>) {
         self.completions.take_completed(&mut self.completed, context.waker());
         if !self.awaiting_barrier.is_empty() {
             let (service, streams) = (self.service, std::mem::take(&mut self.awaiting_barrier));
             self.barriers.push(Box::pin(async move { (streams, service.read_barrier().await) }));
+        }
+        while let Poll::Ready(Some((streams, outcome))) = self.barriers.poll_next_unpin(context) {
+            for stream in streams {
+                let Some(read) = self.reads.get(&stream) else { continue };
+                let is_quick = read.is_of_one_key()
+                    && self.backlog.is_empty()
+                    && self.readable.len() < READS_IN_ORDER_MAX;
+                if is_quick || outcome.is_err() {
+                    self.readable.push_back((stream, outcome.clone()));
+                } else {
+                    self.backlog.push(read.flow(), stream);
+                }
+            }
         }
         let (writes, reads) = (&self.writes, &self.reads);
         let is_open = |stream| writes.contains_key(&stream) || reads.contains_key(&stream);
@@ -120,16 +143,22 @@ impl<'a, B: Backend> Calls<'a, B> {
                     Ok(()) => self.service.end_read(read),
                     Err(status) => read.call.end(Err(status)),
                 })
-            } else if let Poll::Ready(Some((streams, outcome))) = self.barriers.poll_next_unpin(context) {
-                self.readable.extend(streams.into_iter().map(|stream| (stream, outcome.clone())));
-                None
             } else if let Some(stream) = self.deadlines.next_expired(context) {
                 let call = self.writes.remove(&stream).map(|write| write.call);
                 let call = call.or_else(|| self.reads.remove(&stream).map(|read| read.call));
                 call.map(|call| call.end(Err(status::deadline_exceeded())))
+            } else if !self.prefers_running
+                && let Some(stream) = self.backlog.pop()
+            {
+                self.prefers_running = !self.running.is_empty();
+                self.reads.remove(&stream).map(|read| self.service.end_read(read))
             } else {
-                let Poll::Ready(answer) = self.running.poll_next_unpin(context) else { return None };
-                return answer;
+                self.prefers_running = false;
+                match self.running.poll_next_unpin(context) {
+                    Poll::Ready(Some(answer)) => return Some(answer),
+                    _ if self.backlog.is_empty() => return None,
+                    _ => None,
+                }
             };
             if let Some(answer) = progress.and_then(|progress| self.keep(progress)) {
                 return Some(answer);

@@ -27,7 +27,7 @@ use super::stream::{Message, PartialMessage, Piece, Request, STREAM_WINDOW, Stre
 use super::upload::{BytesRead, Upload, UploadBody};
 use crate::call::budget::{MemoryBudget, Share};
 use crate::call::completions::{Completions, ConnectionCall, ReadyStream};
-use crate::call::metadata::CertificateName;
+use crate::call::origin::Remote;
 use crate::call::payload::PREFIX;
 use crate::grpc::Deframer;
 use crate::http::Scope;
@@ -142,7 +142,7 @@ impl Connection {
         message_max: usize,
         scope: Scope,
         heads: Heads,
-        certificate_name: Option<String>,
+        remote: Option<Arc<Remote>>,
         intake: Arc<MemoryBudget>,
         backlog: &Arc<MemoryBudget>,
         begun: &[u8],
@@ -160,7 +160,7 @@ impl Connection {
             streams_max: streams_max as usize,
             message_max,
             intake,
-            reader: Reader::new(scope, heads, certificate_name),
+            reader: Reader::new(scope, heads, remote),
             rest: Vec::new(),
             output,
             streams: HashMap::default(),
@@ -465,9 +465,6 @@ impl Connection {
                 request
                     .extensions_mut()
                     .insert(ConnectionCall { completions: self.completions.clone(), call: id });
-                if let Some(name) = self.reader.certificate_name() {
-                    request.extensions_mut().insert(CertificateName(name.to_owned()));
-                }
                 self.jobs.push(Job::Route(id, request, registration));
             }
         }
@@ -504,6 +501,13 @@ impl Connection {
             return Ok(());
         }
         let is_last = head.has(flag::END_STREAM);
+        if let Request::Collecting(call, _) = &mut stream.request
+            && (!call.receive(data.len()) || (is_last && !call.is_complete()))
+        {
+            self.receiving.owe(length);
+            self.reset(id, reason::PROTOCOL_ERROR);
+            return Ok(());
+        }
         match &mut stream.request {
             Request::Collecting(call, None) if is_last && is_one_message(data) => {
                 // The usual case: the complete request is in one frame.
@@ -560,6 +564,7 @@ impl Connection {
             return Ok(());
         }
         match std::mem::replace(&mut stream.request, Request::Done { closed: true }) {
+            Request::Collecting(call, _) if !call.is_complete() => self.reset(id, reason::PROTOCOL_ERROR),
             Request::Collecting(call, held) => {
                 let message = match held {
                     Some(held) => held.finish(),

@@ -69,6 +69,9 @@ use self::connection::{Connection, Fault, Job};
 use self::request::Heads;
 use crate::backend::Backend;
 use crate::body::Body;
+use crate::call::clients::Load;
+use crate::call::origin::Remote;
+use crate::call::payload::Payload;
 use crate::call::stream::poll_once;
 use crate::grpc;
 use crate::http::{Front, route};
@@ -101,7 +104,7 @@ type Routed = Abortable<Pin<Box<dyn Future<Output = (u32, Response<Body>)> + Sen
 pub(crate) async fn serve<B: Backend>(
     front: &Arc<Front<B>>,
     socket: impl Stream,
-    certificate_name: Option<String>,
+    remote: Arc<Remote>,
     begun: &[u8],
     mut stopping: watch::Receiver<bool>,
 ) -> Result<(), Fault> {
@@ -112,13 +115,14 @@ pub(crate) async fn serve<B: Backend>(
         front.service.options().request_bytes_max + grpc::OVERHEAD,
         front.scope,
         heads,
-        certificate_name,
-        front.service.requests_budget().clone(),
+        Some(remote.clone()),
+        front.service.requests_budget().part(),
         front.service.answers_budget(),
         begun,
     );
     let mut driver = Driver {
         front,
+        remote,
         calls: Calls::new(&front.service, connection.completions.clone()),
         connection,
         routed: FuturesUnordered::new(),
@@ -148,11 +152,14 @@ enum Pause {
     Done,
     /// It needs its socket for a write in the background.
     LongWrite,
+    /// It has had its share of the event loop, and has more to do.
+    Busy,
 }
 
 /// A connection and its pending futures.
 struct Driver<'a, B> {
     front: &'a Arc<Front<B>>,
+    remote: Arc<Remote>,
     connection: Connection,
     calls: Calls<'a, B>,
     routed: FuturesUnordered<Routed>,
@@ -178,6 +185,12 @@ impl<B: Backend> Driver<'_, B> {
             };
             match pause {
                 Pause::Done => return Ok(socket),
+                Pause::Busy => {
+                    let _turn =
+                        self.front.service.busy_connections.acquire(self.remote.account().id.flow(&[])).await;
+                    // Unlike waking itself, this lets the runtime look at the other sockets first.
+                    tokio::task::yield_now().await;
+                }
                 Pause::LongWrite => socket = self.connection.buffer().write_in_background(socket).await?,
             }
             // A connection that always has a long write is never pending above.
@@ -213,8 +226,12 @@ impl<B: Backend> Driver<'_, B> {
             if self.connection.is_finished() && self.calls.len() == 0 {
                 return flushed.map(|()| Ok(Pause::Done));
             }
-            if late || begun >= BEGUN_MAX || (flushed.is_ready() && !self.connection.ready.is_empty()) {
+            if late || begun >= BEGUN_MAX {
                 break;
+            }
+            if flushed.is_ready() && !self.connection.ready.is_empty() {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
             }
             // New bodies, and streams with room since the last write, have registered no waker.
             let goes_on = self.asked || (flushed.is_ready() && self.connection.has_turns());
@@ -222,24 +239,30 @@ impl<B: Backend> Driver<'_, B> {
                 return Poll::Pending;
             }
         }
-        context.waker().wake_by_ref();
-        Poll::Pending
+        Poll::Ready(Ok(Pause::Busy))
     }
 
     /// Reads watch events from the hub while flow control allows.
     fn carry_events(&mut self, context: &mut Context<'_>) {
         self.connection.completions.clone().take(&mut self.connection.ready, context.waker());
         let mut told = LastMessage::default();
+        let mut sent_bytes = 0;
         for _ in 0..CARRIED_MAX {
-            let Some((watched, stream)) = self.connection.next_ready() else { return };
+            let Some((watched, stream)) = self.connection.next_ready() else { break };
             let (connection, mut waits) = (&mut self.connection, false);
-            let put = |payload| waits |= connection.put_message(stream, payload);
+            let put = |payload: Payload| {
+                sent_bytes += payload.len() as u64;
+                waits |= connection.put_message(stream, payload);
+            };
             if self.front.service.carry(watched, &mut told, put) {
                 self.connection.ready.push_back((watched, stream));
             }
             if waits {
                 self.pump();
             }
+        }
+        if sent_bytes > 0 {
+            self.remote.account().add(Load { sent_bytes, ..Load::default() });
         }
     }
 
@@ -272,7 +295,8 @@ impl<B: Backend> Driver<'_, B> {
                         self.connection.answer(stream, answer);
                     }
                 }
-                Job::Route(stream, request, abort) => {
+                Job::Route(stream, mut request, abort) => {
+                    request.extensions_mut().insert(self.remote.clone());
                     let front = self.front.clone();
                     let answering = async move { (stream, route(&front, *request).await) };
                     self.routed.push(Abortable::new(Box::pin(answering), abort));
@@ -301,20 +325,27 @@ impl<B: Backend> Driver<'_, B> {
             late = answers % ANSWERS_UNTIMED == 0 && begun.elapsed() > ANSWERING_MAX;
         }
         let mut any = answers > 0;
-        while !late && let Poll::Ready(Some(answer)) = self.routed.poll_next_unpin(context) {
+        // Each kind has time of its own, so that a flood of calls cannot hold back lease renewals.
+        while let Poll::Ready(Some(answer)) = self.routed.poll_next_unpin(context) {
             if let Ok((stream, response)) = answer {
                 self.connection.respond(stream, response);
             }
             any = true;
-            late = begun.elapsed() > ANSWERING_MAX;
+            if begun.elapsed() > 2 * ANSWERING_MAX {
+                late = true;
+                break;
+            }
         }
-        while !late && let Poll::Ready(Some(frame)) = self.bodies.poll_next_unpin(context) {
+        while let Poll::Ready(Some(frame)) = self.bodies.poll_next_unpin(context) {
             // Otherwise the client reset the stream, and the body was dropped.
             if let Ok((stream, body, frame)) = frame {
                 self.connection.on_frame(stream, body, frame);
             }
             any = true;
-            late = begun.elapsed() > ANSWERING_MAX;
+            if begun.elapsed() > 3 * ANSWERING_MAX {
+                late = true;
+                break;
+            }
         }
         self.connection.bound_orphans(self.calls.len());
         (any, late)

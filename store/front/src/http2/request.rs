@@ -1,6 +1,6 @@
 //! Decodes header blocks into requests.
 //!
-//! A client sends the same fields with each call of a method, except for the value of `grpc-timeout`. So a connection
+//! A client sends the same fields with each call of a method, except for `grpc-timeout` and `content-length`. So a connection
 //! remembers its last calls, and a known one costs a comparison of the fields instead of a header map. A client whose
 //! timeout is constant even sends identical blocks, of some ten bytes, and these are not decoded at all.
 
@@ -13,6 +13,7 @@ use synod_api::{Method, Shape};
 use synod_http2::hpack::{Decoder, Field, HpackError};
 
 use crate::call::metadata::{Metadata, parse_timeout};
+use crate::call::origin::Remote;
 use crate::grpc;
 use crate::http::Scope;
 use crate::service::says_confirmations;
@@ -33,6 +34,21 @@ pub(super) struct Call {
     pub metadata: Arc<Metadata>,
     /// `grpc-timeout`, which is not in `metadata`, because it differs from call to call.
     pub timeout: Option<Duration>,
+    /// What is still to come of the `content-length`.
+    pub length: Option<u64>,
+}
+
+impl Call {
+    /// Counts data of the request; false if it exceeds the `content-length`.
+    pub(super) fn receive(&mut self, bytes: usize) -> bool {
+        let Some(left) = &mut self.length else { return true };
+        left.checked_sub(bytes as u64).map(|rest| *left = rest).is_some()
+    }
+
+    /// Whether the request may end here (RFC 9113, 8.1.1).
+    pub(super) fn is_complete(&self) -> bool {
+        self.length.is_none_or(|left| left == 0)
+    }
 }
 
 /// A cached call.
@@ -40,22 +56,29 @@ struct KnownCall {
     fields: Box<[Field]>,
     /// The position of `grpc-timeout` among the fields.
     timeout_at: Option<usize>,
+    /// The position of `content-length`, if there is exactly one.
+    length_at: Option<usize>,
     /// The last block of this call, while the HPACK table is unchanged; otherwise empty.
     block: Vec<u8>,
     call: Call,
 }
 
 impl KnownCall {
-    /// Whether these are the call's fields, with any valid timeout. If so, the call gets that timeout.
+    /// Whether these are the call's fields, with any valid timeout and length. If so, the call gets those.
     fn adopts(&mut self, fields: &[Field]) -> bool {
         let is_same = |(at, (known, field)): (usize, (&Field, &Field))| {
-            (known.value == field.value || Some(at) == self.timeout_at) && known.name == field.name
+            (known.value == field.value || Some(at) == self.timeout_at || Some(at) == self.length_at)
+                && known.name == field.name
         };
         if self.fields.len() != fields.len() || !self.fields.iter().zip(fields).enumerate().all(is_same) {
             return false;
         }
-        let Some(at) = self.timeout_at else { return true };
-        parse_timeout(&fields[at].value).map(|timeout| self.call.timeout = Some(timeout)).is_ok()
+        let timeout = self.timeout_at.map(|at| parse_timeout(&fields[at].value)).transpose();
+        let length = self.length_at.map(|at| parse_length(&fields[at].value));
+        let (Ok(timeout), None | Some(Some(_))) = (timeout, length) else { return false };
+        self.call.timeout = timeout;
+        self.call.length = length.unwrap_or(self.call.length);
+        true
     }
 
     /// The call; `block` is remembered if it will mean the same again.
@@ -94,20 +117,15 @@ pub(super) struct Reader {
     decoder: Decoder,
     scope: Scope,
     heads: Heads,
-    /// The name in the client's certificate.
-    certificate_name: Option<String>,
+    remote: Option<Arc<Remote>>,
     known: Vec<KnownCall>,
     fields: Vec<Field>,
 }
 
 impl Reader {
-    pub(super) fn new(scope: Scope, heads: Heads, certificate_name: Option<String>) -> Reader {
+    pub(super) fn new(scope: Scope, heads: Heads, remote: Option<Arc<Remote>>) -> Reader {
         let (known, fields) = (Vec::new(), Vec::new());
-        Reader { decoder: Decoder::default(), scope, heads, certificate_name, known, fields }
-    }
-
-    pub(super) fn certificate_name(&self) -> Option<&str> {
-        self.certificate_name.as_deref()
+        Reader { decoder: Decoder::default(), scope, heads, remote, known, fields }
     }
 
     /// Decodes the header block of a request.
@@ -128,14 +146,14 @@ impl Reader {
         }
         let fields = std::mem::take(&mut self.fields);
         let Some(request) = assemble(&fields) else { return Ok(RequestKind::Malformed) };
-        if request.headers().contains_key(header::CONTENT_LENGTH) {
-            // Only the general path counts the bytes of a body. gRPC clients send no length.
-            let length = content_length(request.headers());
-            return Ok(
-                length.map_or(RequestKind::Malformed, |_| RequestKind::Plain(Box::new(request), length))
-            );
+        let lengths = request.headers().get_all(header::CONTENT_LENGTH).iter().count();
+        let length = content_length(request.headers());
+        if lengths > 0 && length.is_none() {
+            return Ok(RequestKind::Malformed);
         }
-        let Some(call) = self.call(&request) else { return Ok(RequestKind::Plain(Box::new(request), None)) };
+        let Some(call) = self.call(&request, length) else {
+            return Ok(RequestKind::Plain(Box::new(request), length));
+        };
         // A call with a span is never sent again.
         if call.metadata.parent.is_some() || fields.iter().map(Field::size).sum::<usize>() > KNOWN_BYTES_MAX {
             return Ok(RequestKind::Call(call));
@@ -147,7 +165,8 @@ impl Reader {
         let is_timeout =
             |field: &Field| matches!(&field.name[..], b"grpc-timeout" | b"grpc-metadata-grpc-timeout");
         let timeout_at = fields.iter().rposition(is_timeout);
-        let mut known = KnownCall { fields: fields.into(), timeout_at, block: Vec::new(), call };
+        let length_at = fields.iter().position(|field| lengths == 1 && field.name == "content-length");
+        let mut known = KnownCall { fields: fields.into(), length_at, timeout_at, block: Vec::new(), call };
         let asked = known.sent_as(block, decoded.repeatable);
         // Most connections make one kind of call.
         self.known.reserve_exact(1);
@@ -172,21 +191,20 @@ impl Reader {
     }
 
     /// The request as a call for the fast path; `None` if anything about it is unusual.
-    fn call(&self, request: &Request<()>) -> Option<Call> {
+    fn call(&self, request: &Request<()>, length: Option<u64>) -> Option<Call> {
         if !self.scope.has_calls() || request.method() != http::Method::POST || !grpc::is_grpc(request) {
             return None;
         }
         let method = Method::by_path(request.uri().path())?;
         let identity = request.headers().get("grpc-encoding").is_none_or(|encoding| encoding == "identity");
-        let mut metadata = Metadata::read(request.headers()).ok()?;
-        metadata.credentials.certificate_name.clone_from(&self.certificate_name);
+        let mut metadata = Metadata::read(request.headers()).ok()?.over_grpc(self.remote.as_ref());
         // A session token is sent in the response headers, which are constant on the fast path.
         let plain =
             !metadata.extensions.wants_token && (self.heads == Heads::Alike || !says_confirmations(method));
         // A call without a time limit must be cancelled when its client disconnects, which the fast path does not do.
         let short = identity && plain && method.shape() == Shape::Unary && !method.waits_for_others();
         let timeout = metadata.timeout.take();
-        short.then(|| Call { method, metadata: Arc::new(metadata), timeout })
+        short.then(|| Call { method, metadata: Arc::new(metadata), timeout, length })
     }
 }
 
@@ -249,8 +267,11 @@ fn regular(field: &Field) -> Option<(HeaderName, HeaderValue)> {
 fn content_length(headers: &HeaderMap) -> Option<u64> {
     let mut values = headers.get_all(header::CONTENT_LENGTH).iter();
     let first = values.next()?;
-    let is_valid = first.as_bytes().iter().all(u8::is_ascii_digit) && values.all(|value| value == first);
-    first.to_str().ok().filter(|_| is_valid)?.parse().ok()
+    parse_length(first.as_bytes()).filter(|_| values.all(|value| value == first))
+}
+
+fn parse_length(value: &[u8]) -> Option<u64> {
+    std::str::from_utf8(value).ok().filter(|_| value.iter().all(u8::is_ascii_digit))?.parse().ok()
 }
 
 #[cfg(test)]
@@ -309,7 +330,7 @@ mod tests {
         assert_eq!(read(&with(5, ("connection", "close"))), "malformed");
         assert_eq!(read(&with(5, ("keep-alive", "timeout=5"))), "malformed");
         assert_eq!(read(&with(5, ("te", "trailers, deflate"))), "malformed");
-        assert_eq!(read(&with(5, ("content-length", "7"))), "plain");
+        assert_eq!(read(&with(5, ("content-length", "7"))), "call");
         assert_eq!(read(&with(5, ("content-length", "+7"))), "malformed");
         assert_eq!(
             read(&[&PUT[..], &[("content-length", "7"), ("content-length", "8")]].concat()),

@@ -34,7 +34,9 @@ fn headers(stream: u32, flags: u8, fields: &[(&str, &str)]) -> BytesMut {
     raw(kind::HEADERS, END_HEADERS | flags, stream, &block)
 }
 
-/// A gRPC put; with a content-length it takes the general path.
+const GENERAL: &[(&str, &str)] = &[("synod-session", "")];
+
+/// A gRPC put; with [`GENERAL`] it takes the general path.
 fn put(stream: u32, flags: u8, more: &[(&str, &str)]) -> BytesMut {
     let path = synod_api::Method::Put.path();
     let fields =
@@ -103,7 +105,7 @@ fn frames_on_streams_that_are_not_open() {
     for kind in [kind::DATA, kind::RST_STREAM, kind::WINDOW_UPDATE] {
         expect(&[put(5, 0, &[]), raw(kind, 0, 2, &[0, 0, 0, 1])], &[GoAway(PROTOCOL_ERROR)]);
     }
-    for path in [&[][..], &[("content-length", "5")]] {
+    for path in [&[][..], GENERAL] {
         let (open, end, cancel) =
             (put(1, 0, path), data(1, END_STREAM), raw(kind::RST_STREAM, 0, 1, &[0; 4]));
         expect(&[open.clone(), end.clone(), data(1, 0), data(1, 0)], &[Reset(STREAM_CLOSED)]);
@@ -130,15 +132,20 @@ fn late_frames_are_ignored() {
 /// A body must be as long as its content-length, and trailers must be regular fields that end the stream.
 #[test]
 fn malformed_requests() {
-    let of = |length, flags| put(1, flags, &[("content-length", length)]);
-    let (trailers, malformed) = (headers(1, END_STREAM, &[("x", "y")]), [Reset(PROTOCOL_ERROR)]);
-    expect(&[of("10", 0), data(1, 0), data(1, END_STREAM)], &[]);
-    expect(&[of("5", 0), data(1, 0), trailers.clone()], &[]);
-    expect(&[of("4", 0), data(1, END_STREAM)], &malformed);
-    expect(&[of("9", 0), data(1, 0), data(1, 0)], &malformed);
-    expect(&[of("6", 0), data(1, END_STREAM)], &malformed);
-    expect(&[of("6", 0), data(1, 0), trailers], &malformed);
-    expect(&[of("1", END_STREAM)], &malformed);
-    expect(&[put(1, 0, &[]), data(1, 0), headers(1, END_STREAM, &[(":method", "POST")])], &malformed);
-    expect(&[put(1, 0, &[]), data(1, 0), headers(1, 0, &[("x", "y")])], &malformed);
+    for path in [&[][..], GENERAL] {
+        let of = |length, flags| put(1, flags, &[path, &[("content-length", length)]].concat());
+        let (trailers, malformed) = (headers(1, END_STREAM, &[("x", "y")]), [Reset(PROTOCOL_ERROR)]);
+        expect(&[of("10", 0), data(1, 0), data(1, END_STREAM)], &[]);
+        expect(&[of("5", 0), data(1, 0), trailers.clone()], &[]);
+        expect(&[of("4", 0), data(1, END_STREAM)], &malformed);
+        expect(&[of("9", 0), data(1, 0), data(1, 0)], &malformed);
+        expect(&[of("6", 0), data(1, END_STREAM)], &malformed);
+        expect(&[of("6", 0), data(1, 0), trailers], &malformed);
+        expect(&[of("1", END_STREAM)], &malformed);
+        // A cached call has each request's own length.
+        let next = put(3, 0, &[path, &[("content-length", "6")]].concat());
+        expect(&[of("5", 0), data(1, END_STREAM), next, data(3, END_STREAM)], &malformed);
+        expect(&[put(1, 0, &[]), data(1, 0), headers(1, END_STREAM, &[(":method", "POST")])], &malformed);
+        expect(&[put(1, 0, &[]), data(1, 0), headers(1, 0, &[("x", "y")])], &malformed);
+    }
 }

@@ -22,6 +22,7 @@ use crate::background::{failed, run_short};
 use crate::call::payload::Payload;
 use crate::call::session::Place;
 use crate::contract::{Call, Level};
+use crate::fairness::ClientId;
 use crate::status::{self, Code, Status};
 
 /// Attempts of a login whose password check was overtaken by a change of users or roles.
@@ -228,6 +229,10 @@ impl<B: Backend> Service<B> {
             }
             let caller = Caller { name: name.clone(), revision };
             let token = match &self.options.auth.tokens {
+                TokenKind::Disabled => {
+                    tracing::info!(user = name, "refused a login by password, because --auth-token is empty");
+                    return Err(status::login_failed());
+                }
                 TokenKind::Jwt(jwt) => {
                     let jwt = jwt.clone();
                     let signed = run_short(move || jwt.sign(&caller)).await.map_err(failed)?;
@@ -252,7 +257,7 @@ impl<B: Backend> Service<B> {
         let letters = run_short(letters).await.map_err(failed)?.map_err(failed)?;
         let login = AuthOp::Login { name: caller.name, token: digest(&letters), revision: caller.revision };
         let op = Op::Signed(Box::new(Signed { caller: Caller::member(), op: Op::Auth(login) }));
-        self.order(op).await?;
+        self.order(ClientId::default(), op).await?;
         let index = match self.backend.place() {
             Place::Index(index) => index,
             Place::Vector(_) => 0,

@@ -21,6 +21,7 @@ use crate::auth::TokenKind;
 use crate::backend::Backend;
 use crate::call::metadata::Metadata;
 use crate::call::session::Place;
+use crate::fairness::ClientId;
 use crate::status::Status;
 
 /// The letters in front of a simple token's index.
@@ -34,7 +35,11 @@ const LOGIN_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The user that makes a call; none while authentication is disabled.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Requester(Option<Arc<Identified>>);
+pub(super) struct Requester {
+    user: Option<Arc<Identified>>,
+    /// Whose share of the capacity the call uses.
+    pub(super) client: ClientId,
+}
 
 #[derive(Debug)]
 struct Identified {
@@ -76,7 +81,7 @@ fn demand(method: Method) -> Demand {
         | Method::LeaseKeepAlive => Demand::Nothing,
         Method::Testify => Demand::NotAProxy,
         Method::Compact
-        | Method::Defragment
+        | Method::QuotaSet | Method::QuotaRemove | Method::QuotaList | Method::Clients | Method::Defragment
         | Method::Hash
         | Method::HashKv
         | Method::Snapshot
@@ -125,13 +130,17 @@ fn demand(method: Method) -> Demand {
 }
 
 impl Requester {
+    pub(super) fn anonymous(metadata: &Metadata) -> Requester {
+        Requester { user: None, client: metadata.origin.client() }
+    }
+
     pub(super) fn is_known(&self) -> bool {
-        self.0.is_some()
+        self.user.is_some()
     }
 
     /// The user, as of the current users and roles.
     fn current(&self, auth: &Auth) -> Result<Caller, OpError> {
-        let Some(identified) = &self.0 else { return Err(OpError::UserEmpty) };
+        let Some(identified) = &self.user else { return Err(OpError::UserEmpty) };
         let Identified { caller, proof } = &**identified;
         let revision = match proof {
             Proof::Current => auth.revision(),
@@ -151,7 +160,7 @@ impl Requester {
 
     /// The owner of the user's watches.
     pub(super) fn owner(&self) -> Option<WatchOwner> {
-        self.0.as_ref().map(|identified| WatchOwner::from(&identified.caller.name[..]))
+        self.user.as_ref().map(|identified| WatchOwner::from(&identified.caller.name[..]))
     }
 }
 
@@ -183,7 +192,7 @@ impl<B: Backend> Service<B> {
     pub(super) async fn authorize(&self, method: Method, metadata: &Metadata) -> Result<Requester, Status> {
         let demand = demand(method);
         if demand == Demand::Nothing {
-            return Ok(Requester::default());
+            return Ok(Requester::anonymous(metadata));
         }
         if demand == Demand::NotAProxy {
             return Err(OpError::Unnamed.into());
@@ -221,12 +230,13 @@ impl<B: Backend> Service<B> {
     /// The user of a call, by the logins that this member has applied.
     pub(super) fn identify_now(&self, metadata: &Metadata) -> Result<Requester, OpError> {
         if !self.is_guarded() {
-            return Ok(Requester::default());
+            return Ok(Requester::anonymous(metadata));
         }
         let (caller, proof) = match (&metadata.credentials.token, &metadata.credentials.certificate_name) {
             (Some(token), _) => {
                 let token = token_text(token).ok_or(OpError::TokenInvalid)?;
                 let (known, proof) = match &self.options.auth.tokens {
+                    TokenKind::Disabled => return Err(OpError::TokenInvalid),
                     TokenKind::Jwt(jwt) => (jwt.verify(token), Proof::AtRevision),
                     TokenKind::Simple { ttl } => (self.logged_in(token, *ttl), Proof::Current),
                 };
@@ -237,7 +247,8 @@ impl<B: Backend> Service<B> {
             }
             (None, _) => return Err(OpError::UserEmpty),
         };
-        Ok(Requester(Some(Arc::new(Identified { caller, proof }))))
+        metadata.origin.identify(&caller.name);
+        Ok(Requester { user: Some(Arc::new(Identified { caller, proof })), client: metadata.origin.client() })
     }
 
     /// The user of a simple token.
@@ -254,7 +265,16 @@ impl<B: Backend> Service<B> {
         if !store.is_guarded() {
             return Ok(op.clone());
         }
-        let caller = who.current(store.auth())?;
+        let mut caller = who.current(store.auth())?;
+        // As in etcd, these accept a signed token from before the last change of users or roles.
+        let accepts_old_token = match op {
+            Op::LeaseGrant { .. } => store.auth().state().users.contains_key(&caller.name),
+            Op::LeaseRevoke { .. } => store.auth().administer(&caller).is_ok(),
+            _ => false,
+        };
+        if accepts_old_token {
+            caller.revision = store.auth().revision();
+        }
         store.auth().judge(&caller, store.leases(), op)?;
         Ok(Op::Signed(Box::new(Signed { caller, op: op.clone() })))
     }
@@ -281,7 +301,7 @@ impl<B: Backend> Service<B> {
         let mut attempts = 1;
         loop {
             let signed = self.signed_now(who, &op).await?;
-            match self.order(signed).await {
+            match self.order(who.client, signed).await {
                 Err(old) if attempts < ATTEMPTS_MAX && old == OpError::AuthRevisionOld.into() => {
                     self.read_barrier_if_any().await?;
                 }

@@ -8,7 +8,7 @@ use synod_core::NodeId;
 use synod_node::{Edit, Guard, MemberChange};
 
 use super::{Service, decode};
-use crate::backend::{Backend, MemberInfo};
+use crate::backend::{Backend, MemberInfo, spelled_as_known};
 use crate::call::payload::Payload;
 use crate::contract::{Call, Level};
 use crate::status::{Code, Status};
@@ -46,10 +46,6 @@ fn addresses(urls: &[String]) -> Result<Vec<Address>, Status> {
     Ok(addresses)
 }
 
-fn texts(addresses: &[Address]) -> Vec<String> {
-    addresses.iter().map(Address::to_string).collect()
-}
-
 impl<B: Backend> Service<B> {
     pub(super) async fn member_list(&self, body: Bytes) -> Result<Payload, Status> {
         let request: pb::MemberListRequest = decode(body)?;
@@ -77,7 +73,8 @@ impl<B: Backend> Service<B> {
         let addresses = addresses(&request.peer_urls)?;
         let nanos = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         let id = added_member_id(&addresses, self.backend.identity().cluster, nanos);
-        let (peer_urls, is_learner) = (texts(&addresses), request.is_learner);
+        let (peer_urls, is_learner) =
+            (spelled_as_known(&addresses, &self.backend.members()), request.is_learner);
         self.change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner }).await?;
         // A barrier would need the second voter, which has not started. The first one has made the change itself.
         let others = self.members().iter().filter(|member| !member.is_learner && member.id != id.0).count();
@@ -104,7 +101,7 @@ impl<B: Backend> Service<B> {
     pub(super) async fn member_update(&self, body: Bytes) -> Result<Payload, Status> {
         let request: pb::MemberUpdateRequest = decode(body)?;
         self.allow(Call::Reconfigure, Level::Linearizable)?;
-        let peer_urls = texts(&addresses(&request.peer_urls)?);
+        let peer_urls = spelled_as_known(&addresses(&request.peer_urls)?, &self.backend.members());
         self.change(Edit::Update { id: NodeId(request.id), peer_urls }).await?;
         self.read_barrier_if_any().await?;
         let header = Some(self.header(0).message());

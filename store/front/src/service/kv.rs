@@ -15,13 +15,13 @@ use super::caller::Requester;
 use super::{Service, decode};
 use crate::backend::Backend;
 use crate::background::{failed, run_if_large, run_long, run_reading};
-use crate::call::admission::Admitted;
 use crate::call::budget::Share;
 use crate::call::metadata::Metadata;
 use crate::call::payload::{self, Framed, Payload, Pieces};
 use crate::call::stream::{Inbox, Outbox};
 use crate::contract::{Call, Level};
 use crate::convert::{reply, request};
+use crate::fairness::Flow;
 use crate::status::{self, Status};
 
 /// A range over more keys than this is read from a snapshot on a background thread, without holding the store's lock.
@@ -172,19 +172,16 @@ impl<B: Backend> Service<B> {
     pub(super) async fn range(
         &self,
         who: &Requester,
-        admitted: Option<Admitted<'_>>,
+
         metadata: &Metadata,
         body: Bytes,
     ) -> Result<Payload, Status> {
         let range = request::range(body)?;
+        let _admitted = self.reads.admit(|| who.client.flow(&range.key))?;
         self.ready_to_read(metadata, range.serializable, read_of(range.revision)).await?;
         match self.read_narrow(who, &range)? {
             Some(payload) => Ok(payload),
-            None => {
-                // Large reads have a limit of their own, and a thousand of them must not block reads of single keys.
-                drop(admitted);
-                Box::pin(self.read_broad(who, range)).await
-            }
+            None => Box::pin(self.read_broad(who, range)).await,
         }
     }
 
@@ -208,7 +205,11 @@ impl<B: Backend> Service<B> {
     /// Counts and sorts a range on a background thread, then returns the response, in pieces if it is large.
     pub(super) async fn read_broad(&self, who: &Requester, range: RangeRequest) -> Result<Payload, Status> {
         // Few at a time: sorting needs memory and CPU. A single key needs neither.
-        let turn = if range.range_end.is_empty() { None } else { Some(self.broad.acquire().await) };
+        let turn = if range.range_end.is_empty() {
+            None
+        } else {
+            Some(self.broad.acquire(who.client.flow(&range.key)).await)
+        };
         let view = self.freeze_for(who, &range)?;
         let (header, is_from_disk) = (self.header(view.revision()), view.has_values_on_disk());
         let counting = move || FrozenRange::count(view, &range, &header);
@@ -242,6 +243,7 @@ impl<B: Backend> Service<B> {
     /// and the compared ranges, are too large for the event loop.
     async fn make_room(
         &self,
+        flow: Flow,
         reads: Vec<RangeRequest>,
         compared: &[RangeRequest],
     ) -> Result<Reservation, Status> {
@@ -262,7 +264,7 @@ impl<B: Backend> Service<B> {
         let bytes = match bytes {
             Some(bytes) => bytes,
             None => {
-                let _turn = self.broad.acquire().await;
+                let _turn = self.broad.acquire(flow).await;
                 let view = self.backend.store().write().freeze_view();
                 run_long(move || reads.iter().map(|range| view.range_bytes(range)).sum()).await?
             }
@@ -326,10 +328,15 @@ impl<B: Backend> Service<B> {
         if needs_room(&op) {
             self.judge(who, &op).await?;
             room = match &op {
-                Op::Txn(txn) => self.room_for(txn).await?,
-                Op::DeleteRange(delete) => {
-                    Some(Box::pin(self.make_room(Vec::from_iter(former(delete)), &[])).await?)
-                }
+                Op::Txn(txn) => self.room_for(who, txn).await?,
+                Op::DeleteRange(delete) => Some(
+                    Box::pin(self.make_room(
+                        who.client.flow(&delete.key),
+                        Vec::from_iter(former(delete)),
+                        &[],
+                    ))
+                    .await?,
+                ),
                 _ => None,
             };
         }
@@ -351,7 +358,7 @@ impl<B: Backend> Service<B> {
     ) -> Result<Payload, Status> {
         let txn = self.check_txn(body)?;
         if txn.is_read_only() {
-            let _admitted = self.reads.admit()?;
+            let _admitted = self.reads.admit(|| who.client.txn_flow(&txn))?;
             let mut needs = Needs::default();
             needs.gather(&txn);
             if needs.compares {
@@ -361,7 +368,7 @@ impl<B: Backend> Service<B> {
             let check =
                 |store: &Store| who.check(store, |auth, caller| auth.txn(caller, store.leases(), &txn));
             check(&self.backend.store().read())?;
-            let room = self.room_for(&txn).await?;
+            let room = self.room_for(who, &txn).await?;
             if !room.as_ref().is_some_and(|room| room.is_broad) {
                 let store = self.backend.store().read();
                 check(&store)?;
@@ -371,7 +378,8 @@ impl<B: Backend> Service<B> {
                     return Ok(reply::txn(&self.header(reply.revision), &reply));
                 }
             }
-            let _turn = if room.is_some() { Some(self.broad.acquire().await) } else { None };
+            let _turn =
+                if room.is_some() { Some(self.broad.acquire(who.client.txn_flow(&txn)).await) } else { None };
             let view = {
                 let mut store = self.backend.store().write();
                 check(&store)?;
@@ -385,13 +393,13 @@ impl<B: Backend> Service<B> {
     }
 
     /// Reserves memory for the reads of a transaction.
-    async fn room_for(&self, txn: &Txn) -> Result<Option<Reservation>, Status> {
+    async fn room_for(&self, who: &Requester, txn: &Txn) -> Result<Option<Reservation>, Status> {
         if !covers_ranges(txn) {
             return Ok(None);
         }
         let (mut reads, mut compared) = (Vec::new(), Vec::new());
         gather_reads(txn, &mut reads, &mut compared);
-        Box::pin(self.make_room(reads, &compared)).await.map(Some)
+        Box::pin(self.make_room(who.client.txn_flow(txn), reads, &compared)).await.map(Some)
     }
 
     /// Checks that the protocol gives what a writing transaction needs.

@@ -17,6 +17,7 @@ mod process;
 mod queue;
 mod reflection;
 pub(crate) mod short;
+mod tenants;
 pub mod usage;
 pub(crate) mod watch;
 
@@ -38,18 +39,23 @@ pub use self::maintenance::{SECTOR_BYTES, StatusExtension};
 pub use self::watch::watch_request;
 use crate::backend::Backend;
 use crate::background::{failed, run_short};
-use crate::call::admission::{Admission, Admitted, READS_MAX};
 use crate::call::budget::{ANSWERS_BYTES_MAX, MemoryBudget, REQUESTS_BYTES_MAX};
+use crate::call::clients::ClientTable;
 use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
+use crate::call::record::Record;
 use crate::call::stream::{Handler, Inbox, Outbox};
 use crate::convert::reply::Header;
+use crate::fairness::{ClientId, ReadAdmission, Turns};
 use crate::metrics::{Metrics, Page};
 pub use crate::options::{ETCD_VERSION, Options};
 use crate::status::{self, Code, Status};
 
 /// Ranges over many keys that are counted and sorted at a time; further ones wait.
 const BROAD_MAX: usize = 2;
+
+/// Connections with a backlog that run in one iteration of the event loop; further ones wait for their turn.
+const BUSY_CONNECTIONS_MAX: usize = 2;
 
 /// The services of one member.
 pub struct Service<B> {
@@ -59,9 +65,11 @@ pub struct Service<B> {
     intake: Arc<MemoryBudget>,
     backlog: Arc<MemoryBudget>,
     /// The reads in flight.
-    reads: Admission,
+    reads: ReadAdmission,
+    pub(crate) busy_connections: Turns,
+    pub(crate) clients: Arc<ClientTable>,
     /// Permits for ranges over many keys.
-    broad: Semaphore,
+    broad: Turns,
     usage_scans: Semaphore,
     gateway: Arc<Semaphore>,
     freshness: levels::Freshness,
@@ -97,13 +105,16 @@ impl<B: Backend> Service<B> {
             metrics,
             intake: Arc::new(MemoryBudget::new(REQUESTS_BYTES_MAX)),
             backlog: Arc::new(MemoryBudget::new(ANSWERS_BYTES_MAX)),
-            reads: Admission::new(READS_MAX),
-            broad: Semaphore::new(BROAD_MAX),
+            reads: ReadAdmission::default(),
+            busy_connections: Turns::new(BUSY_CONNECTIONS_MAX),
+            clients: ClientTable::new(),
+            broad: Turns::new(BROAD_MAX),
             usage_scans: Semaphore::new(usage::USAGE_SCANS_MAX),
             freshness: levels::Freshness::new(),
         });
         service.notify_progress(service.options.progress_interval);
         service.expire_tokens();
+        service.rotate_clients();
         service.hash_compactions();
         service
     }
@@ -148,27 +159,6 @@ impl<B: Backend> Service<B> {
     /// # Errors
     /// The status for the client.
     pub async fn unary(&self, method: Method, metadata: &Metadata, body: Bytes) -> Result<Payload, Status> {
-        let admitted = self.admit(method)?;
-        self.carry_out(admitted, method, metadata, body).await
-    }
-
-    /// Admits a call, which counts until the result is dropped, or refuses it because too many are in flight. Puts and
-    /// transactions are counted when they are proposed.
-    fn admit(&self, method: Method) -> Result<Option<Admitted<'_>>, Status> {
-        match method {
-            Method::Range => Ok(Some(self.reads.admit()?)),
-            _ => Ok(None),
-        }
-    }
-
-    /// [`Service::unary`] for an admitted call.
-    async fn carry_out(
-        &self,
-        admitted: Option<Admitted<'_>>,
-        method: Method,
-        metadata: &Metadata,
-        body: Bytes,
-    ) -> Result<Payload, Status> {
         self.require_leader(metadata)?;
         if !metadata.extensions.session.is_empty() {
             Box::pin(self.follow(&metadata.extensions.session)).await?;
@@ -178,11 +168,10 @@ impl<B: Backend> Service<B> {
         }
         let who = match self.is_guarded() {
             true => Box::pin(self.authorize(method, metadata)).await?,
-            false => Requester::default(),
+            false => Requester::anonymous(metadata),
         };
-        self.refuse_overload(method)?;
         match method {
-            Method::Range => self.range(&who, admitted, metadata, body).await,
+            Method::Range => self.range(&who, metadata, body).await,
             Method::Put => self.write(&who, self.check_put(body)?).await,
             Method::Txn => self.txn(&who, metadata, body).await,
             Method::DeleteRange => self.write(&who, self.check_delete(body)?).await,
@@ -198,7 +187,7 @@ impl<B: Backend> Service<B> {
         metadata: &Metadata,
         body: Bytes,
     ) -> Result<Payload, Status> {
-        if !matches!(method, Method::Status | Method::HealthCheck) {
+        if !matches!(method, Method::Status | Method::HealthCheck | Method::Clients) {
             self.refuse_learner()?;
         }
         match method {
@@ -213,6 +202,10 @@ impl<B: Backend> Service<B> {
             Method::Hash => self.hash(body).await,
             Method::HashKv => self.hash_kv(body).await,
             Method::Usage => self.usage(who, body).await,
+            Method::QuotaSet => self.quota_set(who, body).await,
+            Method::QuotaRemove => self.quota_remove(who, body).await,
+            Method::QuotaList => self.quota_list(body).await,
+            Method::Clients => self.busiest_clients(body).await,
             Method::MoveLeader => self.move_leader(body).await,
             Method::Downgrade => self.downgrade(body),
             Method::MemberList => self.member_list(body).await,
@@ -259,6 +252,7 @@ impl<B: Backend> Service<B> {
     ) -> Handler {
         let service = self.clone();
         let asked = metadata.clone();
+        let inbox = inbox.recorded(Record::new(method, metadata.origin.clone()));
         let inbox = match self.backend.answer_stream(&self.options, method, inbox, &outbox) {
             Ok(handler) => return self.guarded(method, asked, handler),
             Err(inbox) => inbox,
@@ -295,6 +289,8 @@ impl<B: Backend> Service<B> {
             }
             if service.is_guarded() {
                 service.authorize(method, &metadata).await?;
+                // Streams that check each request still count for their user from the start.
+                let _ = service.identify_now(&metadata);
             }
             let mut stopping = service.backend.stopping();
             tokio::select! {
@@ -336,12 +332,6 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Under overload most calls end here, so this check comes before decoding.
-    fn refuse_overload(&self, method: Method) -> Result<(), Status> {
-        let is_write = matches!(method, Method::Put | Method::DeleteRange);
-        if is_write && self.backend.is_overloaded() { Err(status::too_many_requests()) } else { Ok(()) }
-    }
-
     fn refuse_learner(&self) -> Result<(), Status> {
         if self.backend.status().role == Role::Learner { Err(status::learner()) } else { Ok(()) }
     }
@@ -364,14 +354,14 @@ impl<B: Backend> Service<B> {
         match who.is_known() {
             true => Box::pin(self.propose_signed(who, op)).await,
             // If authentication has been enabled since, the operation is refused when it is applied.
-            false => self.order(op).await,
+            false => self.order(who.client, op).await,
         }
     }
 
     /// Proposes an operation as it is.
-    async fn order(&self, op: Op) -> Result<(i64, OpReply), Status> {
+    async fn order(&self, client: ClientId, op: Op) -> Result<(i64, OpReply), Status> {
         let pending = Pending::new(&self.metrics.proposals_pending);
-        let outcome = self.backend.propose(op).await;
+        let outcome = self.backend.propose_for(client, op).await;
         drop(pending);
         match outcome {
             Ok(reply) => Ok((reply.revision, reply.result?)),
@@ -409,6 +399,7 @@ impl<B: Backend> Service<B> {
         let mut page = run_short(|| {
             let mut page = Page::default();
             process::write_metrics(&mut page);
+            crate::metrics::write_certificates(&mut page);
             page
         })
         .await
@@ -467,6 +458,7 @@ impl<B: Backend> Service<B> {
             "The revision of the last compaction.",
             store.compacted(),
         );
+        tenants::write_quota_metrics(&store, page);
         drop(store);
         page.gauge(
             "etcd_debugging_mvcc_watch_stream_total",

@@ -20,12 +20,13 @@ use super::caller::Requester;
 use super::kv::{needs_room, read_of};
 use super::{Pending, Service};
 use crate::backend::{Backend, Waiter};
-use crate::call::admission::Admitted;
 use crate::call::completions::{Completions, ConnectionCall, PendingCall};
 use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
+use crate::call::record::first_key;
 use crate::contract::Level;
 use crate::convert::request;
+use crate::fairness::{AdmittedRead, Flow};
 use crate::metrics::Tally;
 use crate::outcome::{Failure, Outcome};
 use crate::status::{self, Status};
@@ -56,7 +57,17 @@ pub(crate) struct PendingRead<'a> {
     pub(crate) call: OpenCall,
     who: Requester,
     range: RangeRequest,
-    admitted: Option<Admitted<'a>>,
+    admitted: AdmittedRead<'a>,
+}
+
+impl PendingRead<'_> {
+    pub(crate) fn flow(&self) -> Flow {
+        self.who.client.flow(&self.range.key)
+    }
+
+    pub(crate) fn is_of_one_key(&self) -> bool {
+        self.range.range_end.is_empty()
+    }
 }
 
 /// The state of a call after a step.
@@ -108,41 +119,46 @@ impl<B: Backend> Service<B> {
     /// Starts a call. `body` may be a part of a large buffer, so whatever keeps it for long copies it.
     pub(crate) fn begin<'a>(
         &'a self,
-        call: OpenCall,
+        mut call: OpenCall,
         method: Method,
         metadata: Arc<Metadata>,
         body: Bytes,
         completions: &Arc<Completions>,
     ) -> Progress<'a> {
-        let admitted = match self.admit(method) {
-            Ok(admitted) => admitted,
-            Err(status) => return call.end(Err(status)),
-        };
+        call.tally.record.received(&body);
         self.metrics.received_bytes.fetch_add(body.len() as u64, Relaxed);
         match self.plan(method, &metadata, &body) {
             Err(status) => call.end(Err(status)),
             Ok(Some(Plan::Write(op, retry))) => {
                 let place = ConnectionCall { completions: completions.clone(), call: call.stream };
                 let _pending = Pending::new(&self.metrics.proposals_pending);
-                self.backend.submit(op, Waiter::Connection(PendingCall::new(place, call.deadline)));
+                self.backend.submit_for(
+                    metadata.origin.client(),
+                    op,
+                    Waiter::Connection(PendingCall::new(place, call.deadline)),
+                );
                 Progress::Proposed(PendingWrite { call, retry, _pending })
             }
             Ok(Some(Plan::Read(who, range, level))) => {
+                let admitted = match self.reads.admit(|| who.client.flow(&range.key)) {
+                    Ok(admitted) => admitted,
+                    Err(failure) => return call.end(Err(failure.into())),
+                };
                 let read = PendingRead { call, who, range, admitted };
                 match level {
                     Level::Linearizable => Progress::AwaitsBarrier(read),
-                    _ if read.range.range_end.is_empty() => self.end_read(read),
+                    _ if read.is_of_one_key() => self.end_read(read),
                     _ => Progress::Readable(read),
                 }
             }
             Ok(None) => {
                 let body = Bytes::copy_from_slice(&body);
-                call.run(async move { self.carry_out(admitted, method, &metadata, body).await })
+                call.run(async move { self.unary(method, &metadata, body).await })
             }
         }
     }
 
-    /// Checks a request in the order of [`Service::carry_out`]; `None` if the call needs that future.
+    /// Checks a request in the order of [`Service::unary`]; `None` if the call needs that future.
     fn plan(&self, method: Method, metadata: &Metadata, body: &Bytes) -> Result<Option<Plan>, Status> {
         let is_frequent = matches!(method, Method::Put | Method::Txn | Method::DeleteRange)
             || method == Method::Range && B::HAS_STORE;
@@ -152,12 +168,16 @@ impl<B: Backend> Service<B> {
         self.require_leader(metadata)?;
         // An unknown token may belong to a login that this member has yet to apply.
         let Ok(who) = self.identify_now(metadata) else { return Ok(None) };
-        self.refuse_overload(method)?;
         if method == Method::Range {
             let range = request::range(body.clone())?;
             let level = metadata.level(range.serializable);
             self.allow_read(read_of(range.revision), level)?;
             return Ok(Some(Plan::Read(who, range, level)));
+        }
+        // Under overload most calls end here, so this comes before decoding.
+        if self.backend.refuses(|| who.client.flow(first_key(method, body).unwrap_or_default())) {
+            self.metrics.proposals_failed.fetch_add(1, Relaxed);
+            return Err(Failure::Busy.into());
         }
         let body = if who.is_known() { Bytes::copy_from_slice(body) } else { body.clone() };
         let op = match method {
@@ -205,10 +225,11 @@ impl<B: Backend> Service<B> {
         if let Some(answer) = self.read_narrow(&who, &range).transpose() {
             return call.end(answer);
         }
-        // Large reads have a limit of their own.
-        drop(admitted);
         range.key = Bytes::copy_from_slice(&range.key);
         range.range_end = Bytes::copy_from_slice(&range.range_end);
-        call.run(async move { self.read_broad(&who, range).await })
+        call.run(async move {
+            let _admitted = admitted;
+            self.read_broad(&who, range).await
+        })
     }
 }

@@ -6,10 +6,12 @@ use bytes::Bytes;
 use synod_api::synod as pb;
 use synod_api::synod::usage_request::Order;
 use synod_kv::usage::{UsageOptions, UsageOrder, UsageRow, UsageScope};
+use synod_kv::{OpError, Store};
 use tokio::sync::oneshot;
 
 use super::Service;
 use super::caller::Requester;
+use super::tenants::quota_message;
 use crate::backend::Backend;
 use crate::background::{failed, run_long};
 use crate::call::payload::Payload;
@@ -37,13 +39,13 @@ impl<B: Backend> Service<B> {
         let _turn = self.usage_scans.acquire().await;
         // Permissions and data are of the same moment, after the wait.
         let mut scope = UsageScope::of(request.prefix.clone());
-        let view = {
+        let (view, quotas) = {
             let mut store = self.backend.store().write();
             who.check(&store, |auth, caller| {
-                scope = auth.usage_scope(caller, request.prefix)?;
+                scope = auth.usage_scope(caller, request.prefix.clone())?;
                 Ok(())
             })?;
-            store.freeze_view()
+            (store.freeze_view(), visible_quotas(&store, who, &request.prefix))
         };
         let header = Some(self.header(view.revision()).message());
         // A call that is canceled releases its permit, so its scan must stop too.
@@ -57,10 +59,25 @@ impl<B: Backend> Service<B> {
                 busiest: report.busiest.into_iter().map(row).collect(),
                 recent: report.recent as i64,
                 is_partial: scope.is_partial(),
+                quotas,
             }))
         };
         run_long(scan).await?.ok_or_else(|| failed("the scan was canceled"))
     }
+}
+
+/// The quotas within or around a prefix. Their usage tells of all their keys, so the caller must be able to read those.
+fn visible_quotas(store: &Store, who: &Requester, prefix: &[u8]) -> Vec<pb::Quota> {
+    let may_read = |prefix: &Bytes| {
+        who.check(store, |auth, caller| match auth.usage_scope(caller, prefix.clone())?.is_partial() {
+            true => Err(OpError::PermissionDenied),
+            false => Ok(()),
+        })
+    };
+    let related = store
+        .prefix_quotas()
+        .filter(|quota| quota.prefix.starts_with(prefix) || prefix.starts_with(&quota.prefix));
+    related.filter(|quota| may_read(&quota.prefix).is_ok()).map(quota_message).collect()
 }
 
 fn options(request: &pb::UsageRequest) -> Result<UsageOptions, Status> {

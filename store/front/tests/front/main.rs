@@ -12,3 +12,4 @@ mod levels;
 mod lines;
 mod users;
 mod watching;
+mod websocket;

@@ -18,7 +18,8 @@ pub(super) fn options(values: &Values) -> Result<AuthOptions, ConfigError> {
     let ttl = values.integer("auth-token-ttl", 1, TTL_SECONDS_MAX)?;
     let cost = values.integer("bcrypt-cost", *COSTS.start(), *COSTS.end())?;
     let tokens = match values.get("auth-token") {
-        "" | "simple" => TokenKind::Simple { ttl: Duration::from_secs(ttl.unsigned_abs()) },
+        "" => TokenKind::Disabled,
+        "simple" => TokenKind::Simple { ttl: Duration::from_secs(ttl.unsigned_abs()) },
         given => match given.split_once(',').unwrap_or((given, "")) {
             ("jwt", options) => TokenKind::Jwt(Arc::new(Jwt::from_options(options)?)),
             (kind, _) => {

@@ -127,8 +127,8 @@ fn set(values: &mut Values, flag: &'static str, value: &Value) -> Result<(), Con
         Value::Number(_) => keys::zero_is_default(flag),
         // YAML reads `off` as false.
         Value::Bool(_) => flag == "proxy",
-        // The token is part of the members' IDs, also when it is empty.
-        Value::String(_) => flag != "initial-cluster-token",
+        // The token is part of the members' IDs, also when it is empty. An empty `auth-token` turns logins off.
+        Value::String(_) => !matches!(flag, "initial-cluster-token" | "auth-token"),
         _ => true,
     };
     match value {

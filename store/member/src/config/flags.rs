@@ -126,6 +126,8 @@ const HONOURED: &[Flag] = honoured! {
     "auto-promote" = "false",
     /// Synod: admit new members that have the cluster token, and obey `synod scale`; needs --auto-replace
     "auto-scale" = "false",
+    /// Synod: let ETCD_* variables override the command line, instead of refusing to start; for the defaults of an image
+    "prefer-environment" = "false",
     /// Synod: back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://, az:// or https://; the same on all members
     "backup-url" = "",
     /// Synod: how far back `synod backup restore` can go, such as 36h or 30d (0: delete nothing)
@@ -182,7 +184,7 @@ const HONOURED: &[Flag] = honoured! {
     "set-member-localaddr" = "false",
     /// Dial members from this IP address
     "local-address" = "",
-    /// Tokens of users: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION
+    /// Tokens of users: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION; empty: no logins by password
     "auth-token" = "simple",
     /// Seconds until an unused simple token expires
     "auth-token-ttl" = "300",

@@ -112,7 +112,7 @@ fn members(values: &Values, name: &str, mut advertised: Vec<Address>) -> Result<
             names.join(", ")
         )));
     };
-    if *ours != advertised {
+    if !Address::resolve_alike(ours, &advertised) {
         return Err(ConfigError::new(format!(
             "--initial-cluster says {ours:?} for \"{name}\" but --initial-advertise-peer-urls says {advertised:?}: the two must be the same"
         )));

@@ -72,9 +72,11 @@ pub fn parse(
     let restricts = |name: &str, value: &str| {
         !matches!(value, "" | "*") && synod_front::values::boolean(name, value) != Ok(false)
     };
+    let drops_empty_token = values.get("auth-token").is_empty() && !from_file.get("auth-token").is_empty();
     match RESTRICTING
         .iter()
         .find(|name| restricts(name, beside_file(name)) && !restricts(name, from_file.get(name)))
+        .or(drops_empty_token.then_some(&"auth-token"))
     {
         None => Ok(Invocation::Run(from_file)),
         Some(name) => Err(ConfigError::new(format!(
@@ -116,6 +118,7 @@ fn read_environment(
 ) -> Result<(), ConfigError> {
     let by_variable: BTreeMap<String, &'static Flag> =
         flags::all().map(|flag| (flags::variable(flag.name), flag)).collect();
+    let prefers_environment = values.boolean("prefer-environment")?;
     for (variable, value) in environment {
         if !variable.starts_with("ETCD_") || value.is_empty() {
             continue;
@@ -128,7 +131,8 @@ fn read_environment(
             continue;
         };
         let (target, source) = values.source(flag);
-        let conflict = match source {
+        let is_overridden = source == Some(ValueSource::CommandLine) && prefers_environment;
+        let conflict = match source.filter(|_| !is_overridden) {
             Some(ValueSource::CommandLine) => format!("is shadowed by the command-line flag --{target}"),
             // Only a twin can conflict with another variable.
             Some(ValueSource::Environment) => format!("sets --{target} a second time"),

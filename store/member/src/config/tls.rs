@@ -102,7 +102,9 @@ impl Names {
         addresses: &[Address],
     ) -> Result<(), ConfigError> {
         let Some(flag) = demand.or(self.narrowing(values)) else { return Ok(()) };
-        if !addresses.iter().any(|address| address.scheme.is_tls()) {
+        // A running cluster moves to TLS by giving all members their certificates before any listens with one.
+        let is_moving = self.certificate == PEERS.certificate && !values.get(self.certificate).is_empty();
+        if !is_moving && !addresses.iter().any(|address| address.scheme.is_tls()) {
             return Err(ConfigError::new(format!(
                 "--{flag} needs TLS, and would restrict nothing: set --{} and --{} and listen on https://, or remove it",
                 self.certificate, self.key
@@ -274,8 +276,11 @@ pub(super) fn remarks(values: &Values, clients: &[Address], peers: &[Address]) -
     {
         let is_set = |flag: &&str| !values.get(flag).is_empty();
         if let Some(file) = [flags.certificate, flags.authorities].into_iter().find(is_set) {
-            for address in addresses.iter().filter(|address| address.scheme == Scheme::Http) {
-                remarks.push(format!("--{listen}: {address} is plain text, although --{file} is set"));
+            for address in addresses.iter().filter(|address| {
+                address.scheme == Scheme::Http
+                    || (address.scheme == Scheme::Unix && file == PEERS.certificate)
+            }) {
+                remarks.push(format!("--{listen}: {address} is plain text, although --{file} is set: whoever reaches it needs no certificate"));
             }
         }
         if !values.boolean(flags.asks_clients).unwrap_or(false) || is_set(&flags.authorities) {

@@ -161,6 +161,8 @@ async fn join(
     let mut ours = settings.founding.cluster.members.get(&settings.name).cloned().unwrap_or_default();
     ours.sort();
     let known = page.members.iter().find(|member| member.urls == ours);
+    let known =
+        known.or_else(|| page.members.iter().find(|member| Address::resolve_alike(&member.urls, &ours)));
     let Some(known) = known else {
         let urls: Vec<String> = ours.iter().map(Address::to_string).collect();
         return Err(MemberError::Join(format!(

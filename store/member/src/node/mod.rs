@@ -15,6 +15,7 @@ pub(crate) mod machine;
 mod numbers;
 mod payloads;
 mod peer_port;
+mod proposals;
 pub(crate) mod scrub;
 pub(crate) mod service;
 pub(crate) mod shared;
@@ -25,7 +26,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use synod::engine::{self, Engine, Failure, MemberChange, MemberReply, MemberRequest, PAYLOAD_BYTES_MAX};
+use synod::engine::{self, Engine, Failure, MemberChange, MemberReply, MemberRequest};
 use synod_api::Method;
 use synod_core::Machine as _;
 use synod_core::{NodeId, Order};
@@ -33,11 +34,11 @@ use synod_front::backend::{
     Backend, Identity, Image, LeaseTime, MemberInfo, MemberStatus, SharedStore, Waiter,
 };
 use synod_front::background::{AT_A_TIME, run_if_large};
-use synod_front::call::admission::{Admission, PROPOSALS_MAX};
 use synod_front::call::session::Place;
 use synod_front::call::stream::{Handler, Inbox as Requests, Outbox};
 use synod_front::call::wakers::WatchWakers;
 use synod_front::contract::Contract;
+use synod_front::fairness::{ClientId, Flow};
 use synod_front::metrics::Page;
 use synod_front::options::Options;
 use synod_kv::op::Op;
@@ -45,6 +46,7 @@ use synod_kv::op::Op;
 use synod_proxy::witness;
 use tokio::sync::{oneshot, watch};
 
+use self::proposals::{Proposal, Proposals};
 use self::shared::{ScrubFindings, Shared};
 
 /// The services' handle of the node; cheap to clone.
@@ -65,7 +67,7 @@ impl Handle {
             order,
             contract,
             store,
-            admission: Arc::new(Admission::new(PROPOSALS_MAX)),
+            proposals: Proposals::default(),
             founders,
             stopping: watch::Sender::new(false),
             scrubbed: watch::Sender::new(0),
@@ -76,7 +78,7 @@ impl Handle {
         }))
     }
 
-    pub(crate) fn engine(&self) -> &Engine<Waiter> {
+    pub(crate) fn engine(&self) -> &Engine<Proposal> {
         &self.0.engine
     }
 
@@ -142,26 +144,15 @@ impl Backend for Handle {
     }
 
     fn submit(&self, op: Op, waiter: Waiter) {
-        // Before it is encoded: refused payloads would fill the blocks that accepted ones keep in memory.
-        if self.is_overloaded() {
-            return waiter.complete(Err(Failure::Busy));
-        }
-        let payload = payloads::encode(&op);
-        if payload.len() > PAYLOAD_BYTES_MAX {
-            return waiter.complete(Err(Failure::TooLarge));
-        }
-        if let Err(failure) = self.0.admission.enter(payload.len()) {
-            return waiter.complete(Err(failure));
-        }
-        let bytes = payload.len();
-        if let Err(waiter) = self.engine().propose(payload, waiter) {
-            self.0.admission.leave(bytes);
-            waiter.complete(Err(Failure::Stopped));
-        }
+        self.submit_for(ClientId::default(), op, waiter);
     }
 
-    fn is_overloaded(&self) -> bool {
-        self.0.admission.is_overloaded()
+    fn refuses(&self, flow: impl FnOnce() -> Flow) -> bool {
+        self.0.proposals.refuses(flow)
+    }
+
+    fn submit_for(&self, client: ClientId, op: Op, waiter: Waiter) {
+        self.0.proposals.submit(self.engine(), client, &op, waiter);
     }
 
     async fn read_barrier(&self) -> Result<(), Failure> {

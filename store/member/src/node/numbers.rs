@@ -34,7 +34,13 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         /// The total number of consensus proposals applied.
         gauge "etcd_server_proposals_applied_total" = status.applied;
         /// Proposals accepted and not answered yet.
-        gauge "synod_proposals_in_flight" = shared.admission.pending();
+        gauge "synod_proposals_in_flight" = shared.proposals.admission.lock().in_flight();
+        /// Writes that wait for their fair share.
+        gauge "synod_admission_waiting_writes" = shared.proposals.admission.lock().waiting();
+        /// The work that may be in flight, in small puts.
+        gauge "synod_admission_window" = shared.proposals.admission.lock().window();
+        /// Writes refused because their client exceeded its share.
+        counter "synod_admission_refused_writes_total" = shared.proposals.refused.load(Relaxed);
         /// Whether the disk has completed no write for two election timeouts. 1 if so, 0 otherwise.
         gauge "synod_disk_stalled" = flag(status.is_disk_stalled);
         /// Whether writes wait or are refused for lack of disk space. 1 if so, 0 otherwise.

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use synod::engine::{Intake, Job, KnownPeers, Service};
 use synod_core::{Index, NodeId, Time};
-use synod_front::backend::Waiter;
 use synod_front::background;
 use synod_front::outcome::Outcome;
 use synod_net::Address;
@@ -15,6 +13,7 @@ use tokio::sync::mpsc;
 
 use super::decoding::{Decoding, PeerSnapshot};
 use super::machine::SharedMachine;
+use super::proposals::Proposal;
 use super::shared::Shared;
 use crate::identity_file::Membership;
 use crate::pacing;
@@ -54,18 +53,14 @@ impl StoreService {
 
 impl Service for StoreService {
     type Machine = SharedMachine;
-    type Writer = Waiter;
+    type Writer = Proposal;
 
-    fn written(&mut self, writer: Waiter, payload_bytes: usize, outcome: Outcome) {
-        self.shared.admission.leave(payload_bytes);
-        if outcome.is_err() {
-            self.shared.admission.failed.fetch_add(1, Relaxed);
-        }
-        writer.complete(outcome);
+    fn written(&mut self, writer: Proposal, _payload_bytes: usize, outcome: Outcome) {
+        self.shared.proposals.complete(&self.shared.engine, writer, outcome);
     }
 
-    fn is_gone(&self, writer: &Waiter) -> bool {
-        writer.is_gone()
+    fn is_gone(&self, writer: &Proposal) -> bool {
+        writer.waiter.is_gone()
     }
 
     fn save_peers(&mut self, peers: &KnownPeers) -> Option<Job> {

@@ -5,22 +5,23 @@ use std::sync::{Arc, OnceLock};
 
 use synod::engine::Engine;
 use synod_core::{NodeId, Order};
-use synod_front::backend::{Identity, MemberInfo, SharedStore, Waiter};
-use synod_front::call::admission::Admission;
+use synod_front::backend::{Identity, MemberInfo, SharedStore};
 use synod_front::call::wakers::WatchWakers;
 use synod_front::contract::Contract;
 use synod_kv::Store;
 use synod_proxy::witness::signer::WitnessSigner;
 use tokio::sync::watch;
 
+use super::proposals::{Proposal, Proposals};
+
 /// The state shared by the event loop and the services.
 pub(crate) struct Shared {
-    pub(crate) engine: Engine<Waiter>,
+    pub(crate) engine: Engine<Proposal>,
     pub(crate) identity: Identity,
     pub(crate) order: Order,
     pub(crate) contract: Contract,
     pub(crate) store: SharedStore,
-    pub(crate) admission: Arc<Admission>,
+    pub(crate) proposals: Proposals,
     /// The initial members, used until they have published their names and URLs.
     pub(crate) founders: Vec<MemberInfo>,
     pub(crate) stopping: watch::Sender<bool>,

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use sha2::{Digest, Sha256};
 use synod_core::NodeId;
+use synod_front::backend::{Backend, spelled_as_known};
 use synod_net::{Address, PeerSecurity};
 use synod_node::{Applicant, Decline, MemberReply, MemberRequest};
 
@@ -51,7 +52,7 @@ impl JoinHandler {
     }
 
     async fn decide(&self, node: &Handle, query: &str) -> Result<MemberReply, String> {
-        let Some((token, request @ (MemberRequest::Join(_) | MemberRequest::Scale(_)))) =
+        let Some((token, mut request @ (MemberRequest::Join(_) | MemberRequest::Scale(_)))) =
             remote::read_request(query)
         else {
             return Err("expected a request to join or to scale".to_owned());
@@ -60,6 +61,11 @@ impl JoinHandler {
         let is_own = self.token.as_ref().map(Sha256::digest) == Some(Sha256::digest(&token));
         if !is_own && !self.membership.was_founded_with(&token) {
             return Err(WRONG_TOKEN.to_owned());
+        }
+        if let MemberRequest::Join(Applicant { peer_urls, .. }) = &mut request {
+            let addresses: Result<Vec<_>, _> =
+                peer_urls.iter().map(|url| Address::parse("peer-urls", url)).collect();
+            *peer_urls = spelled_as_known(&addresses.map_err(|wrong| wrong.to_string())?, &node.members());
         }
         let stopping = |_| "the leader is stopping".to_owned();
         match (node.engine().request(request.clone()).await.map_err(stopping)?, request) {

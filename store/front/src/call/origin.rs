@@ -1,0 +1,92 @@
+//! Where a call comes from: its connection and, once its token is checked, its user.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+
+use super::clients::{Account, ClientTable, Load};
+use crate::fairness::ClientId;
+
+/// Users of one connection whose accounts stay open between calls; a further one closes the oldest.
+const CONNECTION_USERS_MAX: usize = 8;
+
+/// The client's end of a connection.
+pub(crate) struct Remote {
+    /// The common name in its certificate.
+    pub(crate) certificate_name: Option<String>,
+    /// For calls without a valid token.
+    default: Arc<Account>,
+    users: Mutex<Vec<Arc<Account>>>,
+}
+
+impl Remote {
+    pub(crate) fn new(
+        clients: &Arc<ClientTable>,
+        address: &str,
+        certificate_name: Option<String>,
+    ) -> Arc<Remote> {
+        let default = Arc::new(clients.open(certificate_name.as_deref().unwrap_or_default(), address.into()));
+        Arc::new(Remote { certificate_name, default, users: Mutex::default() })
+    }
+
+    /// The account for work that belongs to no single call: that of the connection's newest user.
+    pub(crate) fn account(&self) -> Arc<Account> {
+        self.users.lock().last().unwrap_or(&self.default).clone()
+    }
+
+    fn account_of(&self, user: &str) -> Arc<Account> {
+        let mut users = self.users.lock();
+        if let Some(known) = users.iter().chain([&self.default]).find(|account| account.is_of(user)) {
+            return known.clone();
+        }
+        if users.len() == CONNECTION_USERS_MAX {
+            users.remove(0);
+        }
+        let account = Arc::new(self.default.sibling(user));
+        users.push(account.clone());
+        account
+    }
+}
+
+/// The origin of the calls with the same credentials on a connection. The default is the member itself.
+#[derive(Clone, Default)]
+pub(crate) struct Origin(Option<Arc<Source>>);
+
+struct Source {
+    remote: Arc<Remote>,
+    user: OnceLock<Arc<Account>>,
+}
+
+impl Origin {
+    pub(crate) fn new(remote: Option<&Arc<Remote>>) -> Origin {
+        Origin(remote.map(|remote| Arc::new(Source { remote: remote.clone(), user: OnceLock::new() })))
+    }
+
+    /// Notes whose credentials the calls have.
+    pub(crate) fn identify(&self, user: &str) {
+        if let Some(source) = &self.0 {
+            source.user.get_or_init(|| source.remote.account_of(user));
+        }
+    }
+
+    pub(crate) fn account(&self) -> Option<&Account> {
+        self.0.as_deref().map(|source| &**source.user.get().unwrap_or(&source.remote.default))
+    }
+
+    pub(crate) fn client(&self) -> ClientId {
+        self.account().map(|account| account.id).unwrap_or_default()
+    }
+
+    pub(crate) fn add(&self, load: Load) {
+        if let Some(account) = self.account() {
+            account.add(load);
+        }
+    }
+}
+
+impl fmt::Debug for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.account().map(|account| &account.name).fmt(f)
+    }
+}

@@ -1,0 +1,134 @@
+//! What is known of a request for its client's account and for the log. It holds no value, password or token.
+
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use synod_api::Method;
+use synod_net::Throttle;
+
+use super::clients::Load;
+use super::origin::Origin;
+use crate::status::{Code, Status};
+
+/// Bytes of a key in the log; a longer one is cut.
+const LOGGED_KEY_BYTES_MAX: usize = 256;
+
+/// A request, or a whole stream.
+pub(crate) struct Record {
+    pub(crate) method: Method,
+    pub(crate) origin: Origin,
+    /// A copy, because a slice would keep the connection's whole read buffer.
+    key: Box<[u8]>,
+    request_bytes: u32,
+    pub(crate) response_bytes: u32,
+}
+
+/// Logs a record with further fields.
+macro_rules! log {
+    ($level:ident, $record:ident, $($rest:tt)*) => {
+        tracing::$level!(
+            method = $record.method.path(),
+            remote = $record.origin.account().map(|account| &*account.name.address),
+            user = $record.origin.account().map(|account| &*account.name.user),
+            key = printable(&$record.key),
+            request_bytes = $record.request_bytes,
+            response_bytes = $record.response_bytes,
+            $($rest)*
+        )
+    };
+}
+
+impl Record {
+    pub(crate) fn new(method: Method, origin: Origin) -> Record {
+        Record { method, origin, key: Box::default(), request_bytes: 0, response_bytes: 0 }
+    }
+
+    /// Notes the size and the first key of the request.
+    pub(crate) fn received(&mut self, message: &[u8]) {
+        let key = first_key(self.method, message).unwrap_or_default();
+        self.key = key[..key.len().min(LOGGED_KEY_BYTES_MAX)].into();
+        self.request_bytes = message.len() as u32;
+    }
+
+    /// Counts and logs a call that has ended.
+    pub(crate) fn end(&self, code: Code, took_ms: u32) {
+        self.count(code);
+        log!(debug, self, code = code.name(), took_ms, "request stats");
+    }
+
+    /// Counts and logs a request within a stream.
+    pub(crate) fn streamed(&mut self, message: &[u8]) {
+        self.received(message);
+        self.count(Code::Ok);
+        log!(debug, self, "stream request");
+    }
+
+    fn count(&self, code: Code) {
+        self.origin.add(Load {
+            calls: 1,
+            received_bytes: self.request_bytes.into(),
+            sent_bytes: self.response_bytes.into(),
+            refusals: (code == Code::ResourceExhausted).into(),
+        });
+    }
+
+    #[cold]
+    pub(crate) fn log_slow(&self, code: Code, took_ms: u32) {
+        static SLOW: Throttle = Throttle::new();
+        if self.method.shape() == synod_api::Shape::Unary
+            && !self.method.waits_for_others()
+            && let Some(others) = SLOW.event()
+        {
+            log!(warn, self, code = code.name(), took_ms, others, "request stats: it took too long");
+        }
+    }
+
+    #[cold]
+    pub(crate) fn log_refusal(&self, status: &Status) {
+        static REFUSED: Throttle = Throttle::new();
+        if let Some(others) = REFUSED.event() {
+            log!(warn, self, error = &*status.message, others, "refused a request");
+        }
+    }
+}
+
+/// A key as text, which differs for different keys: backslashes, control characters and invalid UTF-8 are escaped.
+pub(crate) fn printable(key: &[u8]) -> String {
+    let mut text = String::new();
+    for chunk in key.utf8_chunks() {
+        for letter in chunk.valid().chars() {
+            match letter {
+                '"' | '\'' => text.push(letter),
+                _ => text.extend(letter.escape_debug()),
+            }
+        }
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
+}
+
+/// The first key that a request names, found without decoding the rest.
+pub(crate) fn first_key(method: Method, message: &[u8]) -> Option<&[u8]> {
+    // The field numbers that lead to a key.
+    let paths: &[&[u32]] = match method {
+        Method::Put | Method::Range | Method::DeleteRange | Method::RangeStream => &[&[1]],
+        Method::Lock | Method::Unlock | Method::Campaign | Method::Leader | Method::Observe => &[&[1]],
+        Method::Usage | Method::QuotaSet | Method::QuotaRemove => &[&[1]],
+        Method::Watch | Method::Proclaim | Method::Resign => &[&[1, 1]],
+        // The first put, range or deletion on success, or else the first compare.
+        Method::Txn => &[&[2, 2, 1], &[2, 1, 1], &[2, 3, 1], &[1, 3]],
+        _ => &[],
+    };
+    paths.iter().find_map(|path| path.iter().try_fold(message, |message, number| field(message, *number)))
+}
+
+/// The first field of bytes with this number.
+fn field(mut message: &[u8], wanted: u32) -> Option<&[u8]> {
+    while !message.is_empty() {
+        let (number, wire) = decode_key(&mut message).ok()?;
+        if number == wanted && wire == WireType::LengthDelimited {
+            let length = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
+            return message.get(..length);
+        }
+        skip_field(wire, number, &mut message, DecodeContext::default()).ok()?;
+    }
+    None
+}

@@ -1,0 +1,194 @@
+//! Admission of writes: those beyond the window wait in a fair queue, and a full queue refuses from its longest flow.
+
+use std::time::{Duration, Instant};
+
+use synod_kv::op::{Op, Txn, TxnOp};
+use synod_net::descriptors::PortKind;
+
+use super::flow::Flow;
+use super::queue::FairQueue;
+use super::window::Window;
+
+/// Writes that wait for admission, or one for each connection if that is more; 8 KiB or 8 operations count as one.
+const WAITING_WRITES_MAX: usize = 32_768;
+const WORK_PER_SPACE: u32 = 8;
+
+/// The time that a write waits for admission; it is refused if its turn comes later.
+const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Bytes that are as much work as one more put.
+const WORK_BYTES: usize = 1 << 10;
+
+/// Clients that each wait for their one response are no overload, and would retry at once.
+fn space_max() -> usize {
+    WAITING_WRITES_MAX.max(PortKind::Client.open())
+}
+
+/// What a write takes of the window, and of the queue.
+#[derive(Clone, Copy, Debug)]
+pub struct Cost {
+    work: u32,
+    space: u32,
+}
+
+impl Cost {
+    /// The cost of an operation whose payload has this length.
+    #[must_use]
+    pub fn of(op: &Op, bytes: usize) -> Cost {
+        fn operations(txn: &Txn) -> usize {
+            let of = |op: &TxnOp| if let TxnOp::Txn(inner) = op { operations(inner) } else { 1 };
+            txn.success.iter().map(of).sum::<usize>().max(txn.failure.iter().map(of).sum()).max(1)
+        }
+        let count = match op {
+            Op::Signed(signed) => return Cost::of(&signed.op, bytes),
+            Op::Txn(txn) => operations(txn),
+            _ => 1,
+        };
+        let work = (count + bytes / WORK_BYTES) as u32;
+        Cost { work, space: work.div_ceil(WORK_PER_SPACE) }
+    }
+}
+
+/// What to do with a write that has waited.
+pub enum Decision<T> {
+    /// Propose it, and call [`Admission::leave`] with its outcome.
+    Admit(T, Cost),
+    /// Answer "too many requests".
+    Refuse(T),
+}
+
+/// The writes of a member's clients, in flight or waiting.
+pub struct Admission<T> {
+    window: Window,
+    /// The number of writes in flight, and their work.
+    count: usize,
+    work: usize,
+    probe: Probe,
+    queue: FairQueue<(T, Cost, Instant)>,
+    waiting: usize,
+}
+
+/// The write whose latency is being measured: one in each round trip, so that few writes read the clock.
+struct Probe {
+    since: Instant,
+    ahead: usize,
+    /// Completions until its own; 0 if nothing is being measured.
+    left: usize,
+}
+
+impl<T> Default for Admission<T> {
+    fn default() -> Self {
+        let probe = Probe { since: Instant::now(), ahead: 0, left: 0 };
+        Admission {
+            window: Window::default(),
+            count: 0,
+            work: 0,
+            probe,
+            queue: FairQueue::default(),
+            waiting: 0,
+        }
+    }
+}
+
+impl<T> Admission<T> {
+    /// Whether a new write may [enter](Admission::enter) without waiting.
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        self.work < self.window.size() && self.queue.is_empty()
+    }
+
+    /// Whether the queue is about to overflow, at the expense of this flow.
+    pub fn refuses(&self, flow: impl FnOnce() -> Flow) -> bool {
+        let is_nearly_full = self.queue.space() > WAITING_WRITES_MAX / 16 * 15
+            && self.queue.space() >= PortKind::Client.open();
+        is_nearly_full && self.queue.has_its_share(&flow())
+    }
+
+    /// Counts a write as in flight.
+    pub fn enter(&mut self, cost: Cost) {
+        self.count += 1;
+        if self.probe.left == 0 {
+            self.probe = Probe { since: Instant::now(), ahead: self.work, left: self.count };
+        }
+        self.work += cost.work as usize;
+    }
+
+    /// Counts a write as completed. Call [`Admission::decide`] next.
+    pub fn leave(&mut self, cost: Cost) {
+        self.count -= 1;
+        self.work -= cost.work as usize;
+        if self.probe.left == 1 {
+            self.window.observe(self.probe.ahead, self.probe.since.elapsed());
+        }
+        self.probe.left = self.probe.left.saturating_sub(1);
+    }
+
+    /// Queues a write. Call [`Admission::decide`] next.
+    pub fn wait(&mut self, flow: Flow, cost: Cost, write: T) {
+        self.queue.push_weighted(flow, (write, cost, Instant::now()), cost.work, cost.space);
+        self.waiting += 1;
+    }
+
+    /// The next write that waits no longer. Drops those whose client `is_gone`.
+    pub fn decide(&mut self, is_gone: impl Fn(&T) -> bool) -> Option<Decision<T>> {
+        while self.work < self.window.size() {
+            let (write, cost, since) = self.queue.pop()?;
+            self.waiting -= 1;
+            if is_gone(&write) {
+                continue;
+            }
+            if since.elapsed() > ADMISSION_WAIT_MAX {
+                return Some(Decision::Refuse(write));
+            }
+            self.enter(cost);
+            return Some(Decision::Admit(write, cost));
+        }
+        if self.queue.space() <= space_max() {
+            return None;
+        }
+        self.waiting -= 1;
+        Some(Decision::Refuse(self.queue.evict().expect("the queue is full").0))
+    }
+
+    /// The number of writes in flight.
+    #[must_use]
+    pub fn in_flight(&self) -> usize {
+        self.count
+    }
+
+    /// The number of writes that wait.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.waiting
+    }
+
+    /// The size of the window.
+    #[must_use]
+    pub fn window(&self) -> usize {
+        self.window.size()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::flow::ClientId;
+    use super::*;
+
+    /// A full queue makes room for a quiet client, whose write goes next; abandoned writes are never proposed.
+    #[test]
+    fn a_full_queue_refuses_the_flood() {
+        let [small, large] = [10, (1 << 20) - 1].map(|bytes| Cost::of(&Op::Compact { revision: 1 }, bytes));
+        let flow = |connection| ClientId::new("", connection).flow(b"key");
+        let mut admission = Admission::default();
+        admission.enter(large);
+        assert!(!admission.has_room());
+        (0..256).for_each(|_| admission.wait(flow(1), large, "flood"));
+        assert!(admission.decide(|_| false).is_none());
+        admission.wait(flow(2), small, "quiet");
+        assert!(matches!(admission.decide(|_| false), Some(Decision::Refuse("flood"))));
+        admission.leave(large);
+        assert!(matches!(admission.decide(|_| false), Some(Decision::Admit("quiet", _))));
+        assert!(admission.decide(|_| true).is_none());
+        assert_eq!((admission.in_flight(), admission.waiting()), (1, 0));
+    }
+}

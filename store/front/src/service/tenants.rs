@@ -1,0 +1,142 @@
+//! The Tenants service: quotas by key prefix, and the busiest clients.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_api::synod as pb;
+use synod_kv::Store;
+use synod_kv::op::Op;
+use synod_kv::quota::{QUOTA_PREFIX_BYTES_MAX, Quota, QuotaLimits};
+
+use super::caller::Requester;
+use super::{Service, decode};
+use crate::backend::Backend;
+use crate::background::{failed, run_short};
+use crate::call::clients::INTERVAL;
+use crate::call::payload::Payload;
+use crate::call::record::printable;
+use crate::metrics::{Kind, Page};
+use crate::status::{Code, Status};
+
+impl<B: Backend> Service<B> {
+    pub(super) async fn quota_set(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+        let pb::QuotaSetRequest { prefix, max_bytes, max_keys } = decode(body)?;
+        if prefix.len() > QUOTA_PREFIX_BYTES_MAX {
+            let why = format!(
+                "synod: the prefix has {} bytes; expected at most {QUOTA_PREFIX_BYTES_MAX}",
+                prefix.len()
+            );
+            return Err(Status::new(Code::InvalidArgument, why));
+        }
+        if max_bytes.min(max_keys) < 0 || max_bytes.max(max_keys) == 0 {
+            let why = "synod: a quota needs max_bytes or max_keys above 0, and neither may be negative";
+            return Err(Status::new(Code::InvalidArgument, why));
+        }
+        self.change_quota(who, &prefix, QuotaLimits { bytes: max_bytes as u64, keys: max_keys as u64 })
+            .await?;
+        Ok(Payload::encode(&self.quotas(|quota| quota.prefix == prefix)))
+    }
+
+    pub(super) async fn quota_remove(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+        let pb::QuotaRemoveRequest { prefix } = decode(body)?;
+        self.read_barrier_if_any().await?;
+        let response = self.quotas(|quota| quota.prefix == prefix);
+        if response.quotas.is_empty() {
+            return Err(Status::new(
+                Code::NotFound,
+                "synod: this prefix has no quota; `synod quota list` shows all",
+            ));
+        }
+        self.change_quota(who, &prefix, QuotaLimits::NONE).await?;
+        Ok(Payload::encode(&response))
+    }
+
+    pub(super) async fn quota_list(&self, body: Bytes) -> Result<Payload, Status> {
+        let pb::QuotaListRequest {} = decode(body)?;
+        self.read_barrier_if_any().await?;
+        Ok(Payload::encode(&self.quotas(|_| true)))
+    }
+
+    async fn change_quota(&self, who: &Requester, prefix: &Bytes, limits: QuotaLimits) -> Result<(), Status> {
+        let op = Op::PrefixQuota { prefix: prefix.clone(), limits };
+        self.backend.store().read().precheck(&op)?;
+        self.propose(who, op).await?;
+        tracing::info!(
+            prefix = printable(prefix),
+            max_bytes = limits.bytes,
+            max_keys = limits.keys,
+            "changed a quota"
+        );
+        Ok(())
+    }
+
+    fn quotas(&self, is_wanted: impl Fn(&&Quota) -> bool) -> pb::QuotaResponse {
+        let header = Some(self.header_now().message());
+        let quotas =
+            self.backend.store().read().prefix_quotas().filter(is_wanted).map(quota_message).collect();
+        pb::QuotaResponse { header, quotas }
+    }
+
+    pub(super) async fn busiest_clients(&self, body: Bytes) -> Result<Payload, Status> {
+        let pb::ClientsRequest {} = decode(body)?;
+        let table = self.clients.clone();
+        let (rows, covered) = run_short(move || table.busiest()).await.map_err(failed)?;
+        let clients = rows.into_iter().map(|(name, load)| pb::ClientLoad {
+            user: name.user.to_string(),
+            address: name.address.to_string(),
+            calls: load.calls as i64,
+            received_bytes: load.received_bytes as i64,
+            sent_bytes: load.sent_bytes as i64,
+            refusals: load.refusals as i64,
+        });
+        Ok(Payload::encode(&pb::ClientsResponse {
+            header: Some(self.header_now().message()),
+            clients: clients.collect(),
+            milliseconds: covered.as_millis().max(1) as i64,
+        }))
+    }
+
+    /// Forgets the clients' older load, as long as the service lives.
+    pub(super) fn rotate_clients(&self) {
+        let table = Arc::downgrade(&self.clients);
+        tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(INTERVAL).await;
+                let Some(table) = table.upgrade() else { return };
+                table.rotate();
+            }
+        });
+    }
+}
+
+pub(super) fn quota_message(quota: &Quota) -> pb::Quota {
+    pb::Quota {
+        prefix: quota.prefix.clone(),
+        max_bytes: quota.limits.bytes as i64,
+        max_keys: quota.limits.keys as i64,
+        used_bytes: quota.bytes as i64,
+        used_keys: quota.keys as i64,
+        refusals: quota.refusals as i64,
+    }
+}
+
+/// A limit that is not set has no sample, so that the ratio of usage and limit has none either.
+pub(super) fn write_quota_metrics(store: &Store, page: &mut Page) {
+    let mut family = |name, kind, help, value: fn(&Quota) -> Option<u64>| {
+        page.family(name, kind, help);
+        for (quota, value) in store.prefix_quotas().filter_map(|quota| Some((quota, value(quota)?))) {
+            page.sample(name, &[("prefix", &printable(&quota.prefix))], value);
+        }
+    };
+    family("synod_quota_used_bytes", Kind::Gauge, "Live data and history of a prefix.", |it| Some(it.bytes));
+    family("synod_quota_used_keys", Kind::Gauge, "Keys with a prefix.", |it| Some(it.keys));
+    family("synod_quota_max_bytes", Kind::Gauge, "The quota of a prefix in bytes.", |it| {
+        Some(it.limits.bytes).filter(|max| *max > 0)
+    });
+    family("synod_quota_max_keys", Kind::Gauge, "The quota of a prefix in keys.", |it| {
+        Some(it.limits.keys).filter(|max| *max > 0)
+    });
+    family("synod_quota_refusals_total", Kind::Counter, "Writes that a quota refused.", |it| {
+        Some(it.refusals)
+    });
+}

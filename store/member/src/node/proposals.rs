@@ -1,0 +1,93 @@
+//! The way of a write into the engine: at once while there is room, and otherwise through fair admission.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use synod::engine::Engine;
+use synod::engine::PAYLOAD_BYTES_MAX;
+use synod_core::Wire;
+use synod_front::backend::Waiter;
+use synod_front::fairness::{Admission, ClientId, Cost, Decision, Flow};
+use synod_front::outcome::{Failure, Outcome};
+use synod_kv::op::Op;
+
+use super::payloads;
+
+/// A write in the engine.
+pub(crate) struct Proposal {
+    pub(super) waiter: Waiter,
+    cost: Cost,
+}
+
+/// The writes of this member that have no outcome yet.
+#[derive(Default)]
+pub(crate) struct Proposals {
+    pub(super) admission: Mutex<Admission<(Bytes, Waiter)>>,
+    /// Writes that admission has refused.
+    pub(super) refused: AtomicU64,
+}
+
+impl Proposals {
+    pub(super) fn refuses(&self, flow: impl FnOnce() -> Flow) -> bool {
+        let refuses = self.admission.lock().refuses(flow);
+        if refuses {
+            self.refused.fetch_add(1, Relaxed);
+        }
+        refuses
+    }
+
+    pub(super) fn submit(&self, engine: &Engine<Proposal>, client: ClientId, op: &Op, waiter: Waiter) {
+        let mut admission = self.admission.lock();
+        // A member without a quorum refuses at once, so that the client tries another.
+        let is_admitted = admission.has_room() || engine.status().is_isolated;
+        // Refused payloads would fill the blocks that accepted ones keep in memory.
+        let payload = if is_admitted { payloads::encode(op) } else { op.to_bytes() };
+        if payload.len() > PAYLOAD_BYTES_MAX {
+            return waiter.complete(Err(Failure::TooLarge));
+        }
+        let cost = Cost::of(op, payload.len());
+        if is_admitted {
+            admission.enter(cost);
+            propose(engine, &mut admission, payload, Proposal { waiter, cost });
+        } else {
+            admission.wait(client.write_flow(op), cost, (payload, waiter));
+            self.dispatch(engine, &mut admission);
+        }
+    }
+
+    /// Delivers an outcome, and gives the write's room to those that wait.
+    pub(super) fn complete(&self, engine: &Engine<Proposal>, proposal: Proposal, outcome: Outcome) {
+        proposal.waiter.complete(outcome);
+        let mut admission = self.admission.lock();
+        admission.leave(proposal.cost);
+        self.dispatch(engine, &mut admission);
+    }
+
+    fn dispatch(&self, engine: &Engine<Proposal>, admission: &mut Admission<(Bytes, Waiter)>) {
+        while let Some(decision) = admission.decide(|(_, waiter)| waiter.is_gone()) {
+            match decision {
+                Decision::Admit((payload, waiter), cost) => {
+                    propose(engine, admission, payload, Proposal { waiter, cost })
+                }
+                Decision::Refuse((_, waiter)) => {
+                    self.refused.fetch_add(1, Relaxed);
+                    waiter.complete(Err(Failure::Busy));
+                }
+            }
+        }
+    }
+}
+
+fn propose(
+    engine: &Engine<Proposal>,
+    admission: &mut Admission<(Bytes, Waiter)>,
+    payload: Bytes,
+    proposal: Proposal,
+) {
+    if let Err(Proposal { waiter, cost }) = engine.propose(payload, proposal) {
+        admission.leave(cost);
+        waiter.complete(Err(Failure::Stopped));
+    }
+}
