@@ -104,23 +104,45 @@ func flood(clients []*clientv3.Client, rate float64, openLimit int64, duration t
 	return sent, served.Load()
 }
 
+// renewer returns a function that renews a lease. It keeps one stream, as sessions do: each new stream logs in again.
+func renewer(client *clientv3.Client, lifetime time.Duration) func() error {
+	ctx, cancel := context.WithCancel(context.Background())
+	time.AfterFunc(lifetime, cancel)
+	lease, err := client.Grant(ctx, 60)
+	var stream pb.Lease_LeaseKeepAliveClient
+	if err == nil {
+		stream, err = pb.NewLeaseClient(client.ActiveConnection()).LeaseKeepAlive(ctx)
+	}
+	if err != nil {
+		return func() error { return err }
+	}
+	var sending, receiving sync.Mutex
+	return func() error {
+		sending.Lock()
+		err := stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(lease.ID)})
+		sending.Unlock()
+		if err == nil {
+			receiving.Lock()
+			defer receiving.Unlock()
+			_, err = stream.Recv()
+		}
+		return err
+	}
+}
+
 // quiet starts a put, a linearizable read or a lease renewal every 10 ms, also while earlier ones are open.
 func quiet(client *clientv3.Client, key string, duration time.Duration, outcome *result) {
-	grantContext, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	lease, grantError := client.Grant(grantContext, 60)
+	renew := renewer(client, duration+timeout)
 	call := func(number int) (err error) {
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
-		switch {
-		case number%4 < 2:
+		switch number % 4 {
+		case 0, 1:
 			_, err = client.Put(ctx, key, "value")
-		case number%4 == 2:
+		case 2:
 			_, err = client.Get(ctx, key)
-		case grantError != nil:
-			err = grantError
 		default:
-			_, err = client.KeepAliveOnce(ctx, lease.ID)
+			err = renew()
 		}
 		return err
 	}

@@ -239,7 +239,7 @@ async fn data_scale(connection: &Connection, load: &Load, lines: &mut Vec<String
 /// The memory of the member that answers.
 async fn memory(connection: &Connection) -> Result<f64> {
     let client = connection.connect().await?;
-    let figures = poll::figures_of(&client).await?;
+    let figures = poll::figures_of(connection, &client).await?;
     figures
         .get("process_resident_memory_bytes")
         .copied()

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use synod_client::{CallError, tls};
+use synod_net::{PeerSecurity, PeerTls};
 use synod_tls::client::ClientSide;
 
 use super::address::Endpoint;
@@ -50,6 +51,8 @@ pub(super) struct Connection {
     side: Option<Arc<ClientSide>>,
     /// Whether endpoints without a scheme have TLS.
     prefers_tls: bool,
+    /// For pages such as `/metrics`.
+    pub(super) pages: PeerSecurity,
 }
 
 impl Connection {
@@ -76,6 +79,10 @@ impl Connection {
             limits: target.limits,
             side: side(target, &endpoints)?,
             prefers_tls: target.security.is_wanted(),
+            pages: PeerSecurity::dialling(&PeerTls {
+                dialled: target.security.files(&[])?,
+                ..PeerTls::default()
+            }),
             endpoints,
             timeout: Duration::from_secs_f64(target.command_timeout),
         })

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use futures_util::future::join_all;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_api::synod::{ClientsRequest, ClientsResponse};
-use synod_client::Client;
-use synod_net::{PeerSecurity, http};
-use tokio::task::JoinSet;
+use synod_client::{Client, tls};
+use synod_net::{Address, Scheme, http};
 
 use super::address::Endpoint;
+use super::connection::Connection;
 
 /// The timeout of a poll, and of the read in it.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -36,26 +37,25 @@ impl PollResult {
 }
 
 /// Polls all endpoints concurrently; those that do not respond are missing in the result.
-pub(super) async fn look_at(endpoints: &[Endpoint]) -> BTreeMap<Endpoint, PollResult> {
-    let mut polling = JoinSet::new();
-    for endpoint in endpoints.iter().cloned() {
-        polling.spawn(async move {
-            let poll = poll_one(&endpoint).await.ok()?;
-            Some((endpoint, poll))
-        });
-    }
-    polling.join_all().await.into_iter().flatten().collect()
+pub(super) async fn look_at(
+    connection: &Connection,
+    endpoints: &[Endpoint],
+) -> BTreeMap<Endpoint, PollResult> {
+    let polls =
+        endpoints.iter().map(|at| async move { Some((at.clone(), poll_one(connection, at).await.ok()?)) });
+    join_all(polls).await.into_iter().flatten().collect()
 }
 
-async fn poll_one(endpoint: &Endpoint) -> Result<PollResult> {
+async fn poll_one(connection: &Connection, endpoint: &Endpoint) -> Result<PollResult> {
     let polling = async {
-        let mut client = Client::connect(&endpoint.addresses().await?, Vec::new()).await?;
+        let client = connection.try_each(std::slice::from_ref(endpoint), &[], &mut Vec::new()).await?;
+        let mut client = client.context("no connection")?;
         let status = client.call(Method::Status, &pb::StatusRequest {}).await?;
         // The member's local view, which needs no majority.
         let list = pb::MemberListRequest { linearizable: false };
         let members = client.call::<pb::MemberListResponse>(Method::MemberList, &list).await?.members;
         // A member may serve its metrics at another URL; the rest is still useful.
-        let figures = page(&client).await.map(|page| figures(&page)).unwrap_or_default();
+        let figures = page(connection, &client).await.map(|page| figures(&page)).unwrap_or_default();
         let clients = client.call(Method::Clients, &ClientsRequest {}).await.unwrap_or_default();
         Ok::<_, anyhow::Error>((
             client,
@@ -71,14 +71,18 @@ async fn poll_one(endpoint: &Endpoint) -> Result<PollResult> {
 }
 
 /// Fetches `/metrics`.
-async fn page(client: &Client) -> Result<String> {
-    let (_, page) = http::get(&client.endpoint().into(), "/metrics", &PeerSecurity::default()).await?;
+async fn page(connection: &Connection, client: &Client) -> Result<String> {
+    let mut address = Address::from(client.endpoint());
+    if let Some((host, _)) = tls::registered(client.endpoint()) {
+        address = Address { host, scheme: Scheme::Https, ..address };
+    }
+    let (_, page) = http::get(&address, "/metrics", &connection.pages).await?;
     Ok(String::from_utf8_lossy(&page).into_owned())
 }
 
 /// The figures of the member that a client is connected to.
-pub(super) async fn figures_of(client: &Client) -> Result<BTreeMap<String, f64>> {
-    Ok(figures(&page(client).await?))
+pub(super) async fn figures_of(connection: &Connection, client: &Client) -> Result<BTreeMap<String, f64>> {
+    Ok(figures(&page(connection, client).await?))
 }
 
 /// Parses a metrics page. Samples with the same name are added up, and histogram buckets ignored.

@@ -68,6 +68,11 @@ impl Security {
     /// # Errors
     /// If a file is missing or invalid.
     pub fn open(&self) -> Result<Arc<ClientSide>> {
+        Ok(Arc::new(self.files(&["h2"])?.open()?))
+    }
+
+    /// The settings for a client of these protocols.
+    pub(super) fn files(&self, speaks: &'static [&'static str]) -> Result<ClientFiles> {
         let identity = match (&self.cert, &self.key) {
             (Some(cert), Some(key)) => Some((cert.clone(), key.clone())),
             (None, None) => None,
@@ -75,11 +80,10 @@ impl Security {
                 return Err(Usage("--cert and --key must be set together".to_owned()).into());
             }
         };
-        let files = ClientFiles {
+        Ok(ClientFiles {
             identity,
             trusts_everybody: self.insecure_skip_tls_verify,
-            rules: Rules { authorities: self.cacert.clone(), speaks: &["h2"], ..Rules::default() },
-        };
-        Ok(Arc::new(files.open()?))
+            rules: Rules { authorities: self.cacert.clone(), speaks, ..Rules::default() },
+        })
     }
 }

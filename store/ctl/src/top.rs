@@ -47,9 +47,9 @@ pub(super) async fn run(connection: &Connection, top: &Top) -> Result<ExitCode> 
     let every = Duration::from_secs_f64(top.every);
     if top.once {
         let mut cluster = Cluster::default();
-        cluster.poll(&connection.endpoints).await;
+        cluster.poll(connection).await;
         tokio::time::sleep(every).await;
-        let content = cluster.poll(&connection.endpoints).await;
+        let content = cluster.poll(connection).await;
         let silent = content.rows.iter().any(|row| row[ROLE] == "silent");
         write(connection, content);
         return Ok(if silent { ExitCode::FAILURE } else { ExitCode::SUCCESS });
@@ -101,7 +101,7 @@ async fn show(
     let mut polling = pin!(async {
         let mut cluster = Cluster::default();
         loop {
-            sender.send_replace(cluster.poll(&connection.endpoints).await);
+            sender.send_replace(cluster.poll(connection).await);
             tokio::time::sleep(every).await;
         }
     });
@@ -163,15 +163,15 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Polls these endpoints, and all members that are at none of them.
-    async fn poll(&mut self, given: &[Endpoint]) -> ScreenContent {
-        let mut all = given.to_vec();
-        let mut polls = look_at(given).await;
+    /// Polls the given endpoints, and all members that are at none of them.
+    async fn poll(&mut self, connection: &Connection) -> ScreenContent {
+        let mut all = connection.endpoints.clone();
+        let mut polls = look_at(connection, &all).await;
         self.learn(&polls);
         let others =
             self.members.iter().filter(|member| !all.iter().any(|at| self.id(at) == Some(member.id)));
         let others: Vec<Endpoint> = others.filter_map(reached_at).filter(|at| !all.contains(at)).collect();
-        polls.append(&mut look_at(&others).await);
+        polls.append(&mut look_at(connection, &others).await);
         all.extend(others);
         self.learn(&polls);
         for at in &all {

@@ -74,6 +74,11 @@ fn who_has_a_certificate_is_served() {
     assert!(read && text == "a\nb\n", "{text}");
 
     let endpoint = &url(&members[1]);
+    until("top has the metrics, and names the certificate", || {
+        let (_, text) =
+            synod(endpoint, &ours.file, Some(&alice), &["top", "--once", "--every=0.1", "-w=json"]);
+        text.contains(r#""keys":"1""#) && text.contains(r#""user":"alice""#)
+    });
     let plain = endpoint.replace("https", "http");
     for (endpoint, authority, identity, why) in [
         (endpoint, &ours, None, "certificate"),

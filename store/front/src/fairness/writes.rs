@@ -16,6 +16,11 @@ const WORK_PER_SPACE: u32 = 8;
 /// The time that a write waits for admission; it is refused if its turn comes later.
 const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// Once a write has waited this long, the queue is kept shorter until it has been empty. Otherwise a slow member would
+/// spend its time on writes whose clients are about to give up.
+const STANDING_WAIT: Duration = Duration::from_secs(1);
+const STANDING_SPACE: usize = 10_000;
+
 /// Bytes that are as much work as one more put.
 const WORK_BYTES: usize = 1 << 10;
 
@@ -66,6 +71,8 @@ pub struct Admission<T> {
     probe: Probe,
     queue: FairQueue<(T, Cost, Instant)>,
     waiting: usize,
+    /// Whether a write has waited for [`STANDING_WAIT`] since the queue was last empty.
+    is_standing: bool,
 }
 
 /// The write whose latency is being measured: one in each round trip, so that few writes read the clock.
@@ -86,6 +93,7 @@ impl<T> Default for Admission<T> {
             probe,
             queue: FairQueue::default(),
             waiting: 0,
+            is_standing: false,
         }
     }
 }
@@ -97,11 +105,10 @@ impl<T> Admission<T> {
         self.work < self.window.size() && self.queue.is_empty()
     }
 
-    /// Whether the queue is about to overflow, at the expense of this flow.
+    /// Whether the queue is nearly full or too slow, and this flow has its share of it.
     pub fn refuses(&self, flow: impl FnOnce() -> Flow) -> bool {
-        let is_nearly_full = self.queue.space() > WAITING_WRITES_MAX / 16 * 15
-            && self.queue.space() >= PortKind::Client.open();
-        is_nearly_full && self.queue.has_its_share(&flow())
+        let space_max = if self.is_standing { STANDING_SPACE } else { WAITING_WRITES_MAX / 16 * 15 };
+        self.queue.space() > space_max.max(PortKind::Client.open()) && self.queue.has_its_share(&flow())
     }
 
     /// Counts a write as in flight.
@@ -134,10 +141,12 @@ impl<T> Admission<T> {
         while self.work < self.window.size() {
             let (write, cost, since) = self.queue.pop()?;
             self.waiting -= 1;
+            let waited = since.elapsed();
+            self.is_standing = (self.is_standing || waited > STANDING_WAIT) && !self.queue.is_empty();
             if is_gone(&write) {
                 continue;
             }
-            if since.elapsed() > ADMISSION_WAIT_MAX {
+            if waited > ADMISSION_WAIT_MAX {
                 return Some(Decision::Refuse(write));
             }
             self.enter(cost);
@@ -184,6 +193,7 @@ mod tests {
         assert!(!admission.has_room());
         (0..256).for_each(|_| admission.wait(flow(1), large, "flood"));
         assert!(admission.decide(|_| false).is_none());
+        assert!(admission.refuses(|| flow(1)) && !admission.refuses(|| flow(2)));
         admission.wait(flow(2), small, "quiet");
         assert!(matches!(admission.decide(|_| false), Some(Decision::Refuse("flood"))));
         admission.leave(large);

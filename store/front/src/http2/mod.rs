@@ -88,6 +88,9 @@ const ROUNDS_MAX: usize = 16;
 /// is the node, and a leader that is delayed for too long loses its leadership.
 const BEGUN_MAX: usize = 256;
 
+/// The time for starting calls in a row, because a large transaction takes a hundred times as long to decode as a put.
+const BEGINNING_MAX: Duration = Duration::from_millis(2);
+
 /// The time for polling calls in a row before the connection yields, checked after every few, because a range can take
 /// a thousand times as long as a single key.
 const ANSWERING_MAX: Duration = Duration::from_millis(1);
@@ -209,6 +212,7 @@ impl<B: Backend> Driver<'_, B> {
             let _ = self.tick.poll_tick(context);
         }
         let mut begun = 0;
+        let started = Instant::now();
         for _ in 0..ROUNDS_MAX {
             let arrived = self.connection.poll_read(socket, context)?;
             begun += self.begin_jobs();
@@ -226,7 +230,7 @@ impl<B: Backend> Driver<'_, B> {
             if self.connection.is_finished() && self.calls.len() == 0 {
                 return flushed.map(|()| Ok(Pause::Done));
             }
-            if late || begun >= BEGUN_MAX {
+            if late || begun >= BEGUN_MAX || (arrived && started.elapsed() > BEGINNING_MAX) {
                 break;
             }
             if flushed.is_ready() && !self.connection.ready.is_empty() {
