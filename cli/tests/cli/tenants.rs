@@ -103,6 +103,7 @@ fn clients_are_named() {
     assert!(anna["address"].to_string().contains("127.0.0.1") && anna["refused/s"] != "0", "{anna}");
     let usage = says(&cluster, "usage --user=anna:hunter2");
     assert!(usage.contains("full") && !usage.contains("b/"), "{usage}");
+    member.await_log("a quota has refused writes");
     let log = member.log();
     for words in [
         ["took too long", "request-bytes"],

@@ -76,6 +76,8 @@ fn write(connection: &Connection, content: ScreenContent) {
         if !content.clients.is_empty() {
             print::say("Busiest clients:");
             print::table(&client_head, content.clients.into_iter().map(Vec::from).collect());
+        } else {
+            eprintln!("No clients are listed: only Synod lists them, and with authentication only for root.");
         }
         return;
     }

@@ -70,15 +70,16 @@ fn ten_thousand_connections() {
         assert!(wire.send(&out));
     }
     println!("{count} connections: {} MB resident, {before} before", victim.resident());
-    victim.client().put("watched", "by a thousand").expect("a put");
-    for wire in crowd.iter_mut().step_by(10) {
-        // Headers, the created message, and the event.
-        let mut messages = 0;
-        while messages < 2 {
-            let came = wire.next().expect("the watch goes on");
-            messages += usize::from(came.head.stream == 3 && came.head.kind == kind::DATA);
+    let await_message = |wire: &mut Wire| loop {
+        let came = wire.next().expect("the watch goes on");
+        if came.head.stream == 3 && came.head.kind == kind::DATA {
+            break;
         }
-    }
+    };
+    // The created messages, and then the event.
+    crowd.iter_mut().step_by(10).for_each(await_message);
+    victim.client().put("watched", "by a thousand").expect("a put");
+    crowd.iter_mut().step_by(10).for_each(await_message);
     good.was_served();
     victim.has_stood_it(before, 64 + count as u64 * 16 / 1024);
 }

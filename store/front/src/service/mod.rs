@@ -114,7 +114,7 @@ impl<B: Backend> Service<B> {
         });
         service.notify_progress(service.options.progress_interval);
         service.expire_tokens();
-        service.rotate_clients();
+        service.observe_tenants();
         service.hash_compactions();
         service
     }

@@ -1,5 +1,6 @@
 //! The Tenants service: quotas by key prefix, and the busiest clients.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -96,16 +97,36 @@ impl<B: Backend> Service<B> {
         }))
     }
 
-    /// Forgets the clients' older load, as long as the service lives.
-    pub(super) fn rotate_clients(&self) {
-        let table = Arc::downgrade(&self.clients);
+    /// Forgets the clients' older load and logs full quotas, as long as the service lives.
+    pub(super) fn observe_tenants(self: &Arc<Self>) {
+        let service = Arc::downgrade(self);
         tokio::spawn(async move {
+            let mut refusals = BTreeMap::new();
             loop {
                 tokio::time::sleep(INTERVAL).await;
-                let Some(table) = table.upgrade() else { return };
-                table.rotate();
+                let Some(service) = service.upgrade() else { return };
+                service.clients.rotate();
+                log_full_quotas(&service.backend.store().read(), &mut refusals);
             }
         });
+    }
+}
+
+/// Names the quotas with more refusals than `known`: the client's error must be etcd's, which names none.
+fn log_full_quotas(store: &Store, known: &mut BTreeMap<Bytes, u64>) {
+    let before = std::mem::take(known);
+    for Quota { prefix, limits, bytes, keys, refusals } in store.prefix_quotas() {
+        if refusals > before.get(prefix).unwrap_or(&0) {
+            tracing::warn!(
+                prefix = printable(prefix),
+                bytes,
+                max_bytes = limits.bytes,
+                keys,
+                max_keys = limits.keys,
+                "a quota has refused writes"
+            );
+        }
+        known.insert(prefix.clone(), *refusals);
     }
 }
 
