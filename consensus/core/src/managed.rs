@@ -132,10 +132,12 @@ impl Level {
     pub const BEATS: Level = Level(2);
     /// The identity and the digest of a history; compressed transfers of the state.
     pub const HISTORIES: Level = Level(3);
-    /// Lease renewals without the log.
-    pub const RENEWALS: Level = Level(4);
+    /// Quotas by key prefix.
+    pub const QUOTAS: Level = Level(4);
+    /// Lease renewals without the log, which came with quotas.
+    pub const RENEWALS: Level = Level::QUOTAS;
     /// This release.
-    pub const CURRENT: Level = Level::RENEWALS;
+    pub const CURRENT: Level = Level::QUOTAS;
 }
 
 /// The attributes that a member publishes.

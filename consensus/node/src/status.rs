@@ -187,7 +187,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         if !self.seen.is_open && self.is_open() {
             self.seen.is_open = true;
-            if self.replica.opening() == Opening::Alone && P::ORDER == Order::Total {
+            if self.replica.opening() == Opening::Alone
+                && P::ORDER == Order::Total
+                && status.role != Role::Miner
+            {
                 tracing::warn!(
                     applied = status.applied,
                     "no quorum at startup; serving serializable reads from local data, which may be stale"

@@ -5,6 +5,7 @@
 
 mod address;
 mod backup;
+mod busiest;
 mod chain;
 mod change;
 mod change_over;
@@ -32,6 +33,7 @@ mod poll;
 mod prefixes;
 pub mod print;
 mod progress;
+mod quota;
 mod quoting;
 mod response;
 mod roles;
@@ -96,6 +98,9 @@ pub enum Command {
     Usage(prefixes::Prefixes),
     /// Print and verify the blocks of a proof-of-work cluster, or find the block of a write
     Chain(chain::Chain),
+    /// Limit the bytes and keys of a prefix
+    #[command(subcommand)]
+    Quota(quota::Quota),
     /// Compare the members' data by hash, to detect corruption
     Hashkv(cluster::HashKv),
     /// List and clear alarms
@@ -135,7 +140,7 @@ pub enum Command {
     Downgrade(maintenance::Downgrade),
     /// Print the version
     Version,
-    /// Show the members' roles, rates and latencies live
+    /// Show the members' roles, rates, latencies and busiest clients live
     Top(top::Top),
 }
 
@@ -189,6 +194,7 @@ async fn carry_out(target: &Target, command: &Command) -> Result<ExitCode> {
         Command::Status(status) => status::run(&connection, status).await,
         Command::Usage(asked) => prefixes::run(&connection, asked).await,
         Command::Chain(asked) => chain::run(&connection, asked).await,
+        Command::Quota(quota) => quota::run(&connection, quota).await,
         Command::Hashkv(hash) => cluster::hash_kv(&connection, hash).await,
         Command::Alarm(alarm) => cluster::alarm(&connection, alarm).await,
         Command::Member(member) => cluster::member(&connection, member).await,

@@ -1,6 +1,6 @@
 //! The `top` command: a live view of members with roles, terms, indexes, rates, latencies, sync times and watchers.
 //!
-//! All data comes from the status call, the member list and the metrics page under etcd's names, so that it works with
+//! All but the clients comes from the status call, the member list and the metrics page under etcd's names, so that it works with
 //! etcd, too. Rates are differences between two polls. Read latency is measured here: each poll reads a key as a client
 //! would.
 
@@ -24,6 +24,7 @@ use super::print;
 use super::screen::{self, Cells, HEAD, ROLE, ScreenContent};
 use super::signals::{StopSignals, ended_by};
 use super::style::Format;
+use crate::busiest;
 
 /// The polls that a graph may show: more than a terminal has columns.
 const POLLS_KEPT: usize = 500;
@@ -46,9 +47,9 @@ pub(super) async fn run(connection: &Connection, top: &Top) -> Result<ExitCode> 
     let every = Duration::from_secs_f64(top.every);
     if top.once {
         let mut cluster = Cluster::default();
-        cluster.poll(&connection.endpoints).await;
+        cluster.poll(connection).await;
         tokio::time::sleep(every).await;
-        let content = cluster.poll(&connection.endpoints).await;
+        let content = cluster.poll(connection).await;
         let silent = content.rows.iter().any(|row| row[ROLE] == "silent");
         write(connection, content);
         return Ok(if silent { ExitCode::FAILURE } else { ExitCode::SUCCESS });
@@ -66,16 +67,28 @@ pub(super) async fn run(connection: &Connection, top: &Top) -> Result<ExitCode> 
     outcome
 }
 
-/// Prints one table, or a JSON object for each member.
+/// Prints the tables, or a JSON object for each member.
 fn write(connection: &Connection, content: ScreenContent) {
     let head = HEAD.map(|(name, _)| name);
+    let client_head = busiest::COLUMNS.map(|(name, _)| name);
     if connection.format != Format::Json {
-        return print::table(&head, content.rows.into_iter().map(Vec::from).collect());
+        print::table(&head, content.rows.into_iter().map(Vec::from).collect());
+        if !content.clients.is_empty() {
+            print::say("Busiest clients:");
+            print::table(&client_head, content.clients.into_iter().map(Vec::from).collect());
+        } else {
+            eprintln!("No clients are listed: only Synod lists them, and with authentication only for root.");
+        }
+        return;
     }
-    for row in content.rows {
-        let row: serde_json::Map<_, _> =
-            head.iter().zip(row).map(|(name, cell)| ((*name).to_owned(), cell.into())).collect();
-        print::say(&serde_json::Value::from(row).to_string());
+    let object = |head: &[&str], cells: &[String]| {
+        serde_json::Value::from_iter(head.iter().copied().zip(cells.iter().cloned()))
+    };
+    for row in &content.rows {
+        let clients = content.clients.iter().filter(|client| client[busiest::MEMBER] == row[0]);
+        let mut member = object(&head, row);
+        member["clients"] = clients.map(|client| object(&client_head, client)).collect();
+        print::say(&member.to_string());
     }
 }
 
@@ -90,7 +103,7 @@ async fn show(
     let mut polling = pin!(async {
         let mut cluster = Cluster::default();
         loop {
-            sender.send_replace(cluster.poll(&connection.endpoints).await);
+            sender.send_replace(cluster.poll(connection).await);
             tokio::time::sleep(every).await;
         }
     });
@@ -152,15 +165,15 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Polls these endpoints, and all members that are at none of them.
-    async fn poll(&mut self, given: &[Endpoint]) -> ScreenContent {
-        let mut all = given.to_vec();
-        let mut polls = look_at(given).await;
+    /// Polls the given endpoints, and all members that are at none of them.
+    async fn poll(&mut self, connection: &Connection) -> ScreenContent {
+        let mut all = connection.endpoints.clone();
+        let mut polls = look_at(connection, &all).await;
         self.learn(&polls);
         let others =
             self.members.iter().filter(|member| !all.iter().any(|at| self.id(at) == Some(member.id)));
         let others: Vec<Endpoint> = others.filter_map(reached_at).filter(|at| !all.contains(at)).collect();
-        polls.append(&mut look_at(&others).await);
+        polls.append(&mut look_at(connection, &others).await);
         all.extend(others);
         self.learn(&polls);
         for at in &all {
@@ -174,12 +187,15 @@ impl Cluster {
         let rows = all.iter().map(|at| self.row(at, self.polls.get(at), polls.get(at)));
         // They already count for the majority.
         let unstarted = self.members.iter().filter(|member| member.client_urls.is_empty()).map(unstarted);
-        let rows = rows.chain(unstarted).collect();
+        let rows: Vec<Cells> = rows.chain(unstarted).collect();
+        let clients = busiest::rows(
+            all.iter().zip(&rows).filter_map(|(at, row)| Some((&*row[0], &polls.get(at)?.clients))),
+        );
         let errors: Vec<&str> =
             polls.values().flat_map(|poll| &poll.status.errors).map(String::as_str).collect();
         let errors = errors.join("; ");
         self.polls = polls;
-        ScreenContent { rows, calls, errors }
+        ScreenContent { rows, calls, clients, errors }
     }
 
     fn learn(&mut self, polls: &BTreeMap<Endpoint, PollResult>) {

@@ -128,6 +128,8 @@ const HONOURED: &[Flag] = honoured! {
     "auto-promote" = "false",
     /// Synod: admit new members that have the cluster token, and obey `synod scale`; needs --auto-replace
     "auto-scale" = "false",
+    /// Synod: let ETCD_* variables override the command line, instead of refusing to start; for the defaults of an image
+    "prefer-environment" = "false",
     /// Synod: back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://, az:// or https://; the same on all members
     "backup-url" = "",
     /// Synod: the least time between two uploads of changes, 100ms to 1h; a longer one costs less, and can lose more
@@ -200,7 +202,7 @@ const HONOURED: &[Flag] = honoured! {
     "set-member-localaddr" = "false",
     /// Dial members from this IP address
     "local-address" = "",
-    /// Tokens of users: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION
+    /// Tokens of users: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION; empty: no logins by password
     "auth-token" = "simple",
     /// Seconds until an unused simple token expires
     "auth-token-ttl" = "300",
