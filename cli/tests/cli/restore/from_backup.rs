@@ -78,7 +78,7 @@ fn the_drill_works_as_written() {
     fs::write(&key, "3c".repeat(32)).expect("a key");
     let production = Cluster::start(1, &["--backup-url", &url, "--backup-key-file", super::text(&key)]);
     let hash = production.hash(put_and_await(&production, 0));
-    let section = include_str!("../../../../docs/backup.md").split("## The drill").nth(1);
+    let section = include_str!("../../../../docs/reference/backup.md").split("## The drill").nth(1);
     let script = section.and_then(|it| it.split("```").nth(1)?.strip_prefix("sh")).expect("a script");
     let ports = free_ports(2);
     let script = script.replace("32379", &ports[0].to_string()).replace("32380", &ports[1].to_string());
