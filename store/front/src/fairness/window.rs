@@ -18,15 +18,20 @@ const TARGET: Duration = Duration::from_millis(10);
 /// Work per second that any machine is assumed to do, so that a slow disk gets its window without many round trips.
 const RATE_MIN: f64 = 10_000.0;
 
+/// Round trips under heavy load after which the window closes once, to measure whether the disk is still slow.
+const HEAVY_ROUNDS: u32 = 32;
+
 pub(super) struct Window {
     size: usize,
     /// The last latencies under light load. Their minimum counts, so that a single stall changes nothing.
     light: [Duration; 3],
+    /// Round trips since the last of them.
+    heavy_rounds: u32,
 }
 
 impl Default for Window {
     fn default() -> Window {
-        Window { size: WINDOW_MIN, light: Default::default() }
+        Window { size: WINDOW_MIN, light: Default::default(), heavy_rounds: 0 }
     }
 }
 
@@ -43,14 +48,17 @@ impl Window {
     pub(super) fn observe(&mut self, ahead: usize, latency: Duration) {
         if ahead < WINDOW_MIN {
             self.light = [self.light[1], self.light[2], latency];
+            self.heavy_rounds = 0;
         } else {
-            // The estimate fades, until the window is small enough to measure it again.
-            self.light = self.light.map(|light| light.mul_f64(0.98).min(latency));
+            self.light = self.light.map(|light| light.min(latency));
+            self.heavy_rounds = self.heavy_rounds.saturating_add(1);
         }
         let headroom = TARGET.max(self.base().mul_f64(1.25)).div_duration_f64(latency);
         let mut size = ahead as f64 * headroom.clamp(0.5, 2.0);
         if ahead < WINDOW_MIN {
             size = size.max(RATE_MIN * self.base().as_secs_f64());
+        } else if self.heavy_rounds >= HEAVY_ROUNDS && self.base() > TARGET {
+            size = 0.0;
         }
         self.size = (size as usize).clamp(WINDOW_MIN, WINDOW_MAX);
     }
