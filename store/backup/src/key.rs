@@ -35,6 +35,7 @@ impl Key {
     ///
     /// # Errors
     /// What is wrong with the file, without its content.
+    #[expect(clippy::disallowed_methods, reason = "only real hosts call it, before the backup starts")]
     pub fn read(path: &Path) -> Result<Key, String> {
         let mut bytes = Vec::new();
         let read =

@@ -302,7 +302,10 @@ impl<'a, S: Source> Session<'a, S> {
     /// Deletes only after an audit has found the newest state restorable, and no other writer.
     async fn delete_expired(&self, audit: &Audit<'_, S>) -> Result<(), Error> {
         let Backup { host, options, .. } = self.backup;
-        while options.retention != Duration::MAX {
+        if options.retention == Duration::MAX {
+            return std::future::pending().await;
+        }
+        loop {
             let (current, bucket_time) = audit.passed().await;
             let clocks = retention::Clocks { wall: host.now().min(bucket_time), age: self.tracker.age() };
             let outcome = retention::run(&self.bucket, current, clocks, options.retention).await;
@@ -310,7 +313,6 @@ impl<'a, S: Source> Session<'a, S> {
                 host.sleep(RETENTION_INTERVAL_MAX.min(options.retention / 8)).await;
             }
         }
-        std::future::pending().await
     }
 }
 
