@@ -94,6 +94,12 @@ impl Values {
         self.runs_bytes + self.open.bytes as u64
     }
 
+    /// The number of closed runs.
+    #[must_use]
+    pub fn run_count(&self) -> usize {
+        self.runs.len()
+    }
+
     /// The size of the run that is being filled, whose values a snapshot holds itself.
     #[must_use]
     pub fn open_bytes(&self) -> usize {

@@ -51,7 +51,10 @@ impl<F: Family, S: Subject> World<F, S> {
         self.order(writer, SpaceCommand::Compact)?;
         let wanted = before - KEYS * VALUE_BYTES * 2 / 5;
         self.expect_soon(member, "a compaction frees space", |world| {
-            Some(world.usage(member)?.stored <= wanted)
+            let stored = world.usage(member)?.stored;
+            // With enough room, files that are still half used stay as they are.
+            let has_room = !world.node(member).running.as_ref()?.member.status().is_disk_full;
+            Some(stored <= wanted || has_room && stored <= before - KEYS * VALUE_BYTES / 4)
         })
     }
 

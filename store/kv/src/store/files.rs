@@ -21,6 +21,10 @@ const STALE_BYTES_MIN: u64 = 32 << 20;
 /// Bytes of commands between two measurements of the free disk space.
 const UNMEASURED_BYTES_MAX: u64 = 16 << 20;
 
+/// About what a snapshot takes for a run or a lease, and so many times that for all the rest.
+const ENTRY_BYTES: usize = 16;
+const SNAPSHOT_ENTRIES_MIN: usize = 16;
+
 /// Checks for work, of which a server makes two a second, between two failed attempts to reclaim space.
 const RECLAIM_PAUSE_MAX: u32 = 64;
 
@@ -136,7 +140,11 @@ impl Store {
     fn estimate_snapshot(&self) {
         let arena = &self.mvcc.view.arena;
         if let Some(files) = arena.values.files() {
-            files.expect_snapshots_of((arena.bytes_held() + arena.values.open_bytes()) as u64);
+            let entries =
+                arena.values.run_count() + self.leases.len() + 4 * self.members.len() + SNAPSHOT_ENTRIES_MIN;
+            files.expect_snapshots_of(
+                (arena.bytes_held() + arena.values.open_bytes() + entries * ENTRY_BYTES) as u64,
+            );
         }
     }
 
