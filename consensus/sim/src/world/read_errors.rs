@@ -188,6 +188,8 @@ impl<F: Family, S: Subject> World<F, S> {
                 if self.now >= end {
                     return self.broken((NEVER_LOST, format!("{id:?} still has damaged values in the end")));
                 }
+                // This scrub may have found new damage, and a server looks for marked files by the clock.
+                self.schedule_repair_step(*id);
                 self.run_until(self.now + self.plan.election);
             }
         }
