@@ -1,9 +1,10 @@
 # A JetStream stream with three replicas. It syncs every two minutes: try --nemesis power
 # An argument sets the sync interval, such as `always`; that needs NATS 2.10.
-# About one start in four ends with "no suitable peers for placement"; run the test again then.
 workload: g-set
 peer: '"nats://$ADDRESS:6222"'
 start: |
+  # New nodes that start at the same moment sometimes find "no suitable peers" for a stream.
+  [ -e nats.conf ] || sleep $((2 * (${NODE#n} - 1)))
   cat > nats.conf <<END
   server_name: $NODE
   listen: "$ADDRESS:4222"

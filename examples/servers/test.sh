@@ -37,8 +37,8 @@ echo "| experiment | valid | violation | other | longest run |"
 echo "|---|---:|---:|---:|---:|"
 experiment etcd-no-fsync violation 9 10 etcd "${power[@]}" --key-count 10 -- --unsafe-no-fsync
 experiment redis-sentinel violation 9 10 redis --nemesis partition --time-limit 30 --nemesis-interval 4 --rate 20
-experiment nats-default violation 9 10 nats "${power[@]}"
-experiment nats-always valid 10 10 nats "${power[@]}" -- always
+experiment nats-default violation 9 10 nats "${power[@]}" --recovery-time 15
+experiment nats-always valid 10 10 nats "${power[@]}" --recovery-time 20 -- always
 experiment synod-mutant violation 1 10 synod "${power[@]}" --time-limit 8 --init-timeout 15 -- --mutant=log-confirms-unsynced
 experiment etcd-all-faults valid 50 50 etcd "${all[@]}"
 experiment synod-all-faults valid 50 50 synod "${all[@]}"
