@@ -21,6 +21,7 @@ mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use synod_core::outline::Layout;
 use synod_core::{Described, Head, Index, Lsn, Managed, NodeId, Rng, Time};
 use synod_replica::Packet;
 
@@ -218,7 +219,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// A leader knows what its followers have acknowledged, sooner than they say it themselves.
     pub(crate) fn witness_followers(&mut self) {
-        let leads = P::REPAIR.is_some() && self.leads();
+        // An acceptor of Multi-Paxos also reports decided slots that are not on its disk yet.
+        let leads = P::REPAIR.is_some_and(|it| !matches!(it.rules.layout, Layout::Slots)) && self.leads();
         let Some(guard) = self.history.as_mut().filter(|_| leads) else { return };
         let (term, decided) = (self.seen.status.term, Index(self.seen.status.decided));
         for peer in self.seen.peers.iter().filter(|peer| peer.matched > Index::ZERO) {

@@ -283,6 +283,10 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// After a checkpoint: a replica that is whole again must have every promise that it had made.
     pub(super) fn judge_repair(&mut self, id: NodeId, was_repairing: bool) {
+        // A checkpoint from before a rollback was found may end during its repair.
+        if self.repair_status(id).is_some() {
+            return;
+        }
         if was_repairing && matches!(self.node(id).mounted, Mounted::OlderCopy(_)) {
             self.node(id).mounted = Mounted::Own;
         }

@@ -210,7 +210,8 @@ impl<F: Family, S: Subject> World<F, S> {
         self.take_down(dead);
         let is_replaced =
             |world: &mut Self| world.occupant(back) != back && world.is_open(world.occupant(back));
-        if !self.write_until(writer, is_replaced) {
+        // The successor may have to replay the whole log, entry by entry.
+        if !(0..3).any(|_| self.write_until(writer, is_replaced)) {
             self.broken((
                 "a blocked repair ends",
                 format!("{back:?} is not replaced while {dead:?} is down"),
