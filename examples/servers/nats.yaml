@@ -3,7 +3,7 @@
 workload: g-set
 peer: '"nats://$ADDRESS:6222"'
 start: |
-  # New nodes that start at the same moment sometimes find "no suitable peers" for a stream.
+  # New nodes sometimes find "no suitable peers" for a stream, more often if they start together; run the test again then.
   [ -e nats.conf ] || sleep $((2 * (${NODE#n} - 1)))
   cat > nats.conf <<END
   server_name: $NODE

@@ -59,7 +59,7 @@ const CALLS: [Shown; 19] = [
     shown(
         Call::Local,
         "inspect one member",
-        "Status, Usage, Defragment, Hash, Snapshot, Health, AuthStatus, Authenticate",
+        "Status, Usage, QuotaList, Clients, Defragment, Hash, Snapshot, Health, AuthStatus, Authenticate",
     ),
 ];
 
@@ -263,6 +263,8 @@ mod tests {
                 || *method == Method::Testify
                 // It changes nothing.
                 || *method == Method::Downgrade
+// The store itself refuses them without a total order, see docs/reference/overload.md.
+|| matches!(method, Method::QuotaSet | Method::QuotaRemove)
             {
                 continue;
             }

@@ -15,7 +15,7 @@ use super::generals_page::{SEEDS, Theorems};
 use super::into;
 use crate::generals::{self, Game, Plot, Rules, Space};
 
-/// Run the Byzantine generals' algorithms: OM(m) with oral messages, SM(m) with signed ones
+/// Run the Byzantine generals' algorithms, with oral or signed messages
 #[derive(Args)]
 pub struct Options {
     /// Number of generals, including the commander, 2 to 10 [default: a table of the paper's theorems]
