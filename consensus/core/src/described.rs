@@ -1,6 +1,6 @@
 //! The description of a protocol that the server, the simulator and scripts share.
 
-use crate::Protocol;
+use crate::{Index, Members, NodeId, Protocol};
 
 /// A protocol with a name and a description. Everything here holds for all of its options.
 pub trait Described: Protocol {
@@ -33,6 +33,18 @@ pub trait Described: Protocol {
     #[must_use]
     fn liars_max(_members: usize) -> usize {
         0
+    }
+
+    /// The initial log of a member whose cluster is created from a snapshot at this index; `None` if the protocol does
+    /// not support that.
+    fn founding(_at: Index, _members: Members) -> Option<Vec<Self::Record>> {
+        None
+    }
+
+    /// The records to append to this member's log so that it continues as a cluster of one with everything in its log
+    /// (empty if it is one already); `None` if the protocol does not support that.
+    fn alone(_me: NodeId, _founders: &Members, _records: &[Self::Record]) -> Option<Vec<Self::Record>> {
+        None
     }
 
     /// Sets an option by name. Returns false if there is no such option, or the value is invalid.

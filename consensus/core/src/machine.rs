@@ -51,6 +51,11 @@ pub trait Machine {
         false
     }
 
+    /// Whether so many commands wait inside the machine that the replica must accept nothing new.
+    fn is_saturated(&self) -> bool {
+        false
+    }
+
     /// Returns a view of the state after everything applied so far.
     fn freeze(&self) -> Self::Frozen;
 

@@ -136,8 +136,10 @@ impl Level {
     pub const QUOTAS: Level = Level(4);
     /// Lease renewals without the log, which came with quotas.
     pub const RENEWALS: Level = Level::QUOTAS;
+    /// The library's commands in groups, with the names of their fields.
+    pub const NAMED: Level = Level(5);
     /// This release.
-    pub const CURRENT: Level = Level::QUOTAS;
+    pub const CURRENT: Level = Level::NAMED;
 }
 
 /// The attributes that a member publishes.

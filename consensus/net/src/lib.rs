@@ -14,6 +14,7 @@ pub mod descriptors;
 mod histogram;
 pub mod http;
 mod listener;
+pub mod metrics_page;
 pub mod priority;
 mod throttle;
 mod tls_port;

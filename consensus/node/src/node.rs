@@ -4,7 +4,9 @@ use bytes::Bytes;
 use synod_core::Level;
 use synod_core::Refusal;
 use synod_core::space::Room;
-use synod_core::{Change, Command, CommandId, Config, Described, Managed as _, NodeId, Recovered, Time};
+use synod_core::{
+    Change, Command, CommandId, Config, Described, Index, Managed as _, NodeId, Recovered, Time,
+};
 use synod_replica::{Halt, Opening, Replica, World};
 
 use crate::changes::Changes;
@@ -185,6 +187,15 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
             DiskEvent::StageFailed(from, transfer) => self.replica.stage_failed(from, transfer),
         }
+    }
+
+    /// Asks for a snapshot of what is applied, unless there is one; returns that position.
+    pub fn take_snapshot(&mut self) -> Index {
+        let applied = self.replica.applied();
+        if self.replica.snapshot().is_none_or(|newest| newest.at < applied) {
+            self.replica.want_snapshot();
+        }
+        applied
     }
 
     /// Replaces the log and the snapshot by new files, from memory: for damage that was found in them.

@@ -53,6 +53,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let stored = self.with_state(|state| state.member_table().get(&me.0).cloned());
         // Peer URLs in the store take precedence over the flags: they may have been updated since.
         let updated = stored.as_ref().map(|stored| stored.peer_urls.clone()).filter(|urls| !urls.is_empty());
+        let updated = self.settings.moved.get(&me).cloned().or(updated);
         let attributes = MemberAttributes { peer_urls: updated.unwrap_or(flags.peer_urls), ..flags };
         if stored.as_ref() == Some(&attributes) {
             return self.on_published(now, Ok(()));

@@ -124,6 +124,7 @@ pub(crate) struct Roster {
     /// Everybody who was in force during this run.
     former: BTreeSet<NodeId>,
     known: KnownPeers,
+    moved: BTreeMap<NodeId, Vec<String>>,
     /// When each peer outside the configuration was last heard of.
     guests: BTreeMap<NodeId, Time>,
     links: BTreeMap<NodeId, Link>,
@@ -163,6 +164,7 @@ impl Roster {
             level_in_use: Level::UNANNOUNCED,
             former: BTreeSet::new(),
             known,
+            moved: settings.moved.clone(),
             guests: BTreeMap::new(),
             links: BTreeMap::new(),
             announced: BTreeMap::new(),
@@ -210,7 +212,7 @@ impl Roster {
 
     pub(crate) fn addresses(&self, id: NodeId) -> &[String] {
         let stored = self.attributes(id).map(|stored| &stored.peer_urls).filter(|urls| !urls.is_empty());
-        stored.or(self.known.addresses.get(&id)).map_or(&[], Vec::as_slice)
+        self.moved.get(&id).or(stored).or(self.known.addresses.get(&id)).map_or(&[], Vec::as_slice)
     }
 
     /// Whether this member is known to be removed, so that it may stop.

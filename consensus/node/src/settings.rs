@@ -1,9 +1,9 @@
 //! The settings of a node.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_core::Level;
-use synod_core::MemberAttributes;
+use synod_core::{Level, MemberAttributes, NodeId};
 use synod_replica::Limits;
 
 use crate::start::Run;
@@ -49,6 +49,8 @@ pub struct Settings {
     pub level: Level,
     /// The name and URLs that this member publishes, if any.
     pub attributes: Option<MemberAttributes>,
+    /// Peer URLs that replace the stored ones, because these members have moved while the cluster was down.
+    pub moved: BTreeMap<NodeId, Vec<String>>,
     /// Earlier runs used no higher command number.
     pub first_number: u64,
     /// The limits of the replica.
@@ -91,6 +93,7 @@ impl Settings {
             background_budget: 2_000,
             level: Level::CURRENT,
             attributes: None,
+            moved: BTreeMap::new(),
             first_number: 0,
             limits: Limits::default(),
         }

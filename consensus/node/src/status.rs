@@ -24,6 +24,8 @@ pub struct NodeStatus {
     pub decided: u64,
     /// The highest log position applied.
     pub applied: u64,
+    /// The position of the newest saved snapshot.
+    pub snapshot: u64,
     /// Whether its disk has completed no write for two election timeouts.
     pub is_disk_stalled: bool,
     /// Whether writes wait or are refused for lack of disk space.
@@ -45,6 +47,7 @@ impl Default for NodeStatus {
             term: 0,
             decided: 0,
             applied: 0,
+            snapshot: 0,
             is_disk_stalled: false,
             is_disk_full: false,
             is_isolated: false,
@@ -159,6 +162,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             term: protocol.term,
             decided: protocol.decided.0,
             applied: self.replica.applied().0,
+            snapshot: self.replica.snapshot().map_or(0, |snapshot| snapshot.at.0),
             is_disk_stalled: self.is_disk_stalled(now),
             is_disk_full: self.seen.is_log_full || self.space.status.room > Room::Ample,
         };

@@ -1,6 +1,6 @@
 //! The descriptions of all protocols of this crate, for server, simulator and tests.
 
-use synod_core::{Coordinator, Described, Order};
+use synod_core::{Coordinator, Described, Index, Members, NodeId, Order};
 
 use crate::backup::PrimaryBackup;
 use crate::causal::Causal;
@@ -48,7 +48,15 @@ macro_rules! describe {
 }
 
 describe! {
-    raft::Raft = "raft", "Raft: an elected leader orders everything; the default" {}
+    raft::Raft = "raft", "Raft: an elected leader orders everything; the default" {
+        fn founding(at: Index, members: Members) -> Option<Vec<Self::Record>> {
+            Some(Raft::founding(at, members))
+        }
+
+        fn alone(me: NodeId, founders: &Members, records: &[Self::Record]) -> Option<Vec<Self::Record>> {
+            Some(Raft::alone(me, founders, records))
+        }
+    }
 
     multipaxos::MultiPaxos = "multipaxos",
     "Multi-Paxos: phase 1 once, then a stable leader orders slot by slot" {}

@@ -25,6 +25,9 @@ const ANSWERED_RETRIES_MAX: u32 = 600;
 /// No timeout or pause is longer than this many times [`TransferLimits::patience`].
 const LONGEST_PATIENCES: u32 = 8;
 
+/// The assumed size of a snapshot while it is prepared for a peer: the replica's own form may only name other files.
+const UNOPENED_BYTES: u64 = 512 << 20;
+
 /// How snapshots are sent.
 #[derive(Clone, Copy, Debug)]
 pub struct TransferLimits {
@@ -169,7 +172,9 @@ impl<M: Clone> Transfers<M> {
 
     /// The receivers, each with the position and the size of its snapshot.
     pub(crate) fn in_progress(&self) -> impl Iterator<Item = (NodeId, Index, u64)> {
-        self.outgoing.iter().map(|(to, outgoing)| (*to, outgoing.snapshot.at, outgoing.snapshot.bytes))
+        self.outgoing.iter().map(|(to, Outgoing { snapshot, opening, .. })| {
+            (*to, snapshot.at, snapshot.bytes.max(if opening.is_some() { UNOPENED_BYTES } else { 0 }))
+        })
     }
 
     /// The peer has everything before `upto`.

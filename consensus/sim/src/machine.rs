@@ -39,6 +39,11 @@ pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
     /// Called after each command and each restore, with the number of commands so far and their chain.
     fn reached(&mut self, _count: u64, _chain: u64) {}
 
+    /// The name that its member must publish, if any.
+    fn member_name(&self) -> Option<String> {
+        None
+    }
+
     /// Its own files, if it repairs them.
     fn own_files(&mut self) -> Option<&mut dyn OwnFiles> {
         None
@@ -185,6 +190,10 @@ impl<M: Auditable> Machine for Audited<M> {
 
     fn is_unreadable(reply: &M::Reply) -> bool {
         M::is_unreadable(reply)
+    }
+
+    fn is_saturated(&self) -> bool {
+        self.inner.is_saturated()
     }
 
     fn for_peer(&self, snapshot: &SnapshotRef) -> io::Result<SnapshotRef> {

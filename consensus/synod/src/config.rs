@@ -26,6 +26,11 @@ pub struct Config {
     request_timeout: Option<Duration>,
     leader_priority: u64,
     snapshot_bytes: Option<u64>,
+    moved: Vec<(u64, String)>,
+    pub(crate) backup: Option<PathBuf>,
+    pub(crate) is_forced: bool,
+    pub(crate) scrub_bytes_per_second: u64,
+    pub(crate) scrub_interval: Duration,
 }
 
 impl Config {
@@ -50,6 +55,11 @@ impl Config {
             request_timeout: None,
             leader_priority: 0,
             snapshot_bytes: None,
+            moved: Vec::new(),
+            backup: None,
+            is_forced: false,
+            scrub_bytes_per_second: 8 << 20,
+            scrub_interval: Duration::from_hours(12),
         }
     }
 
@@ -96,9 +106,37 @@ impl Config {
     }
 
     /// Takes a snapshot after this many bytes of commands, or twice the last snapshot's size if that is more; by default
-    /// 64 MiB.
+    /// 64 MiB. A state machine with files only syncs them then.
     pub fn snapshot_bytes(self, bytes: u64) -> Config {
         Config { snapshot_bytes: Some(bytes), ..self }
+    }
+
+    /// The new `host:port` of each node that has moved. The founders and [`join_as`](Config::join_as) stay as they were.
+    /// It needs no quorum, so all nodes may move at once.
+    pub fn moved<A: Into<String>>(self, addresses: impl IntoIterator<Item = (u64, A)>) -> Config {
+        Config { moved: addresses.into_iter().map(|(id, address)| (id, address.into())).collect(), ..self }
+    }
+
+    /// Founds a cluster with the state in this [backup](crate::Node::backup). Every founder gets the same file and an
+    /// empty data directory; later starts do not read the file. Only with Raft.
+    pub fn restore_from(self, backup: impl Into<PathBuf>) -> Config {
+        Config { backup: Some(backup.into()), ..self }
+    }
+
+    /// After the permanent loss of a majority: this node continues as the only member, with its whole log. Commands that
+    /// only the others had are lost. Use it for one start of one node. Only with Raft.
+    pub fn force_new_cluster(self) -> Config {
+        Config { is_forced: true, ..self }
+    }
+
+    /// How fast the node reads its log and its snapshot to find damage, and the pause between two passes; by default
+    /// 8 MiB a second and 12 hours. A rate of 0 turns it off.
+    pub fn scrub(self, bytes_per_second: u64, interval: Duration) -> Config {
+        Config { scrub_bytes_per_second: bytes_per_second, scrub_interval: interval, ..self }
+    }
+
+    pub(crate) fn new_addresses(&self) -> Result<BTreeMap<u64, Address>, Error> {
+        self.moved.iter().map(|(id, address)| Ok((*id, self.url(address).map_err(Error::Start)?))).collect()
     }
 
     /// The URL for a `host:port`.

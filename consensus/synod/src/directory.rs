@@ -23,6 +23,9 @@ pub(crate) struct NodeFile {
     pub(crate) first_number: u64,
     addresses: BTreeMap<u64, Vec<String>>,
     levels: BTreeMap<u64, u64>,
+    /// Whether the cluster was founded from a backup.
+    #[serde(default)]
+    pub(crate) is_restored: bool,
 }
 
 impl NodeFile {
@@ -41,6 +44,7 @@ impl NodeFile {
             first_number: 0,
             addresses,
             levels: BTreeMap::new(),
+            is_restored: false,
         }
     }
 

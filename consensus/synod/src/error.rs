@@ -25,6 +25,12 @@ pub enum Error {
     /// [`Node::propose_once`](crate::Node::propose_once).
     #[error("the request timed out, and may or may not take effect")]
     Timeout,
+    /// The command was applied, once, but its stored reply cannot be read.
+    #[error("the command was applied earlier, but its reply is lost: {0}")]
+    ReplyLost(String),
+    /// A snapshot, a backup or a comparison has failed. The node continues.
+    #[error("{0}")]
+    Snapshot(String),
     /// The node has stopped, for this reason. A request in flight may still take effect on the other nodes.
     #[error("the node has stopped: {0}")]
     Stopped(String),
@@ -63,4 +69,9 @@ impl Error {
         };
         Some(Error::Refused(reason.to_owned()))
     }
+}
+
+pub(crate) fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("without a message")
 }

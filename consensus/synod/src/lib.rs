@@ -1,7 +1,7 @@
 //! Replicates your state machine with Raft, or with another consensus protocol.
 //!
-//! You implement [`StateMachine`]. A [`Node`] adds a crash-safe log, connections to its peers with optional TLS,
-//! snapshots, membership changes, linearizable reads and exactly-once proposals.
+//! You implement [`StateMachine`], or [`DiskStateMachine`] for a state in files. A [`Node`] adds a crash-safe log,
+//! connections to its peers with optional TLS, snapshots, membership changes, linearizable reads and exactly-once proposals.
 //!
 //! ```
 //! use serde::{Deserialize, Serialize};
@@ -52,21 +52,26 @@
 //! Later releases stay compatible with the items of this module and of `sim`. [`protocol`] and [`engine`] are lower
 //! layers, which may change with a minor version.
 
+mod backup;
 mod config;
 mod directory;
+mod disk_machine;
+mod encoding;
 pub mod engine;
 mod error;
 mod machine;
 mod node;
 pub mod protocol;
-mod replicated;
-mod sessions;
+mod running;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod start;
+mod state;
 
 pub use config::Config;
+pub use disk_machine::{Commit, DiskStateMachine, Position, StateView};
+pub use encoding::{decode, encode};
 pub use error::{BoxError, Error};
-pub use machine::{StateMachine, decode, encode};
-pub use node::{Member, Node, Status};
-pub use sessions::RequestId;
+pub use machine::StateMachine;
+pub use node::{Comparison, Follower, Member, Node, Status, StatusChanges};
+pub use state::sessions::RequestId;

@@ -1,26 +1,25 @@
-//! Runs the engine for an application's state machine: opens the data directory and the peer port, on a thread of its
-//! own.
+//! Opens the data directory and the peer port of a node, and starts its engine.
 
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use synod_core::{Described, MemberAttributes, Members, NodeId, Order};
+use synod_core::{Described, MemberAttributes, Members, NodeId, Order, Output, Recovered, Time};
 use synod_net::{Address, Listener, PeerListener, PeerSecurity};
 use synod_node::{Arrival, LoneFounder, Past, PeerReport, RunError};
-use synod_wal::RealDisk;
-use tokio::sync::oneshot;
+use synod_wal::{Log, RealDisk};
 
 use crate::directory::NodeFile;
+use crate::disk_machine::Storage;
 use crate::engine::{
-    self, ArrivalPort, Directory, DirectoryError, DirectoryState, Engine, Exclusion, Failure, Job,
-    KnownPeers, OpenedDirectory, Pages, Parts, Service, Settings,
+    self, ArrivalPort, Directory, DirectoryError, DirectoryState, Exclusion, OpenedDirectory, Pages, Parts,
+    Settings,
 };
-use crate::replicated::{Applied, Replicated, State};
-use crate::{Config, Error, StateMachine};
+use crate::running::service::Library;
+use crate::running::shared::Shared;
+use crate::state::replicated::{Replicated, SharedState};
+use crate::{Config, Error, Position, backup};
 
 /// The page of the peer port that says whether a node has run before.
 const STARTED_PAGE: &str = "/synod/started";
@@ -31,54 +30,36 @@ const ASK_MAX: Duration = Duration::from_secs(2);
 /// Applying that blocks the node for longer is logged.
 const SLOW_APPLY: Duration = Duration::from_millis(100);
 
-/// The receiver of a command's result.
-pub(crate) type Writer<S> = oneshot::Sender<Result<Applied<<S as StateMachine>::Reply>, Failure>>;
-
-struct Library<S> {
-    directory: PathBuf,
-    file: NodeFile,
-    machine: std::marker::PhantomData<S>,
-}
-
-impl<S: StateMachine> Service for Library<S> {
-    type Machine = Replicated<S>;
-    type Writer = Writer<S>;
-
-    fn written(&mut self, writer: Writer<S>, _: usize, outcome: Result<Applied<S::Reply>, Failure>) {
-        // The caller may have dropped its future.
-        let _ = writer.send(outcome);
-    }
-
-    fn is_gone(&self, writer: &Writer<S>) -> bool {
-        writer.is_closed()
-    }
-
-    fn save_peers(&mut self, peers: &KnownPeers) -> Option<Job> {
-        self.file.set_peers(peers);
-        let (file, directory) = (self.file.clone(), self.directory.clone());
-        Some(Box::new(move || file.save(&directory)))
-    }
-}
-
-/// Opens the node, and returns its event loop.
-pub(crate) async fn open<P: Described + Send + 'static, S: StateMachine>(
-    config: &Config,
-    engine: &Engine<Writer<S>>,
-    machine: Replicated<S>,
-) -> Result<impl Future<Output = Result<(), engine::Error>> + use<P, S>, Error> {
+/// Opens the node, and returns its event loop. `position` is that of the state machine's own files.
+pub(crate) async fn open<P: Described + Send + 'static>(
+    shared: &Arc<Shared>,
+    machine: Replicated,
+    position: Position,
+) -> Result<impl Future<Output = Result<(), engine::Error>> + use<P>, Error> {
+    let Shared { config, engine, application, .. } = &**shared;
     if P::ORDER != Order::Total || !P::HAS_ONE_ORDER || !P::PEERS_ARE_HONEST {
         return Err(Error::start(format!(
             "{} is not a crash-tolerant protocol with one final order",
             P::NAME
         )));
     }
-    let ((founders, own), mut settings) = (config.addresses()?, config.settings()?);
+    let ((mut founders, mut own), mut settings) = (config.addresses()?, config.settings()?);
+    settings.founders_digest = founders_digest(&founders);
+    for (id, address) in config.new_addresses()? {
+        settings.moved.insert(NodeId(id), vec![address.to_string()]);
+        founders.entry(id).and_modify(|old| old.clone_from(&address));
+        own = if id == config.id { address } else { own };
+    }
+    if application.storage == Storage::Files {
+        settings.limits.compaction.per_snapshot_byte = 0;
+    }
+    let members = Members::of(founders.keys().copied().map(NodeId));
     let security =
         Arc::new(PeerSecurity::open(&config.tls.clone().unwrap_or_default()).map_err(Error::start)?);
     let (id, directory, cluster) =
         (NodeId(config.id), &config.data_dir, cluster_id(&config.cluster_name, &founders));
 
-    let disk = RealDisk::open(directory).map_err(Error::start)?;
+    let disk = Arc::new(RealDisk::open(directory).map_err(Error::start)?);
     disk.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     let everybody = founders.iter().chain([(&config.id, &own)]);
     let new = NodeFile::new(
@@ -98,8 +79,7 @@ pub(crate) async fn open<P: Described + Send + 'static, S: StateMachine>(
     };
     let identity =
         synod_net::Identity { me: id, cluster, protocol: P::NAME, addresses: vec![own.clone()], security };
-    settings.founders_digest = founders_digest(&founders);
-    let has_log = synod_wal::has_log(&disk).map_err(Error::start)?;
+    let has_log = synod_wal::has_log(&*disk).map_err(Error::start)?;
     let reports = match found {
         Some(_) if !has_log => return Err(lost()),
         Some(_) => Vec::new(),
@@ -107,21 +87,34 @@ pub(crate) async fn open<P: Described + Send + 'static, S: StateMachine>(
             let founder = LoneFounder { id, cluster, founders_digest: settings.founders_digest, name: 0 };
             ArrivalPort::listen(identity.clone(), vec![listen(config, &own)?], founder).await
         }
-        None => ask_founders(&identity, &founders).await,
+        None => {
+            let answers = ask_peers(&identity, founders.clone()).await;
+            answers.into_iter().filter_map(|(_, has_run)| has_run.then_some(PeerReport::HasRun)).collect()
+        }
     };
     if Arrival::choose(Past::MustCreate, &reports) == Arrival::Refuse {
         return Err(lost());
     }
-    let state = if found.is_some() { DirectoryState::Used } else { DirectoryState::New };
+    let state = directory_state(shared, found.as_ref(), position)?;
     let mut file = found.unwrap_or(new);
+    file.is_restored |= state == DirectoryState::Restored;
+    let log_identity = synod_wal::Identity { cluster, node: id };
+    match (state, &config.backup) {
+        (DirectoryState::Restored, Some(path)) => {
+            backup::restore::<P>(path, disk.clone(), log_identity, &members)
+                .map_err(|error| Error::start(format!("cannot restore {}: {error}", path.display())))?
+        }
+        (DirectoryState::Forced, _) => check_forced::<P>(&identity, &members, &file).await?,
+        _ => {}
+    }
     let locked = Directory {
-        disk: Arc::new(disk),
+        disk,
         path: directory,
-        identity: synod_wal::Identity { cluster, node: id },
+        identity: log_identity,
         state,
         members: file.peers().addresses.len(),
     };
-    let OpenedDirectory { log, applied, found, run } =
+    let OpenedDirectory { mut log, applied, mut found, run } =
         locked.open::<P>(|_| ()).map_err(|error| match error {
             DirectoryError::LostLog => lost(),
             DirectoryError::Run(RunError::Excluded(why)) => Error::Start(with_remedy(why)),
@@ -133,21 +126,29 @@ pub(crate) async fn open<P: Described + Send + 'static, S: StateMachine>(
     file.save(directory).map_err(unwritable)?;
 
     let urls = vec![own.to_string()];
-    settings.attributes =
-        Some(MemberAttributes { name: id.0.to_string(), client_urls: urls.clone(), peer_urls: urls });
+    settings.attributes = Some(MemberAttributes {
+        name: application.version.name(),
+        client_urls: urls.clone(),
+        peer_urls: urls,
+    });
     settings.first_number = file.first_number;
-    let members = Members::of(founders.keys().copied().map(NodeId));
+    let protocol =
+        synod_core::Config { id, members, seed: file.first_number, options: options_of::<P>(&settings) };
+    if state == DirectoryState::Forced {
+        continue_alone::<P>(&protocol, &mut log, &mut found, position)?;
+    }
+    tokio::spawn(engine.clone().scrub(
+        log.scrubber(),
+        config.scrub_bytes_per_second,
+        config.scrub_interval,
+        |_| (),
+    ));
     let parts = Parts::<P, _> {
         name: id.0.to_string(),
         listeners: vec![listen(config, &own)?],
         identity,
-        pages: pages(cluster, machine.0.clone()),
-        config: synod_core::Config {
-            id,
-            members,
-            seed: file.first_number,
-            options: options_of::<P>(&settings),
-        },
+        pages: pages(cluster, shared.state.clone()),
+        config: protocol,
         settings,
         peers: file.peers(),
         log,
@@ -155,10 +156,81 @@ pub(crate) async fn open<P: Described + Send + 'static, S: StateMachine>(
         directories: vec![directory.clone()],
         found,
         machine,
-        service: Library { directory: directory.clone(), file, machine: std::marker::PhantomData },
+        service: Library::new(shared.clone(), file),
         slow_apply: SLOW_APPLY,
     };
     engine.start(parts).map_err(Error::start)
+}
+
+fn directory_state(
+    shared: &Shared,
+    found: Option<&NodeFile>,
+    position: Position,
+) -> Result<DirectoryState, Error> {
+    let (config, name) = (&shared.config, shared.application.name);
+    let is_founder = config.addresses()?.0.contains_key(&config.id);
+    let restores = config.backup.is_some() && is_founder;
+    let why = match found {
+        Some(file) if restores && !file.is_restored => {
+            "has data, and `restore_from` needs an empty directory".to_owned()
+        }
+        Some(_) if config.is_forced => return Ok(DirectoryState::Forced),
+        Some(_) => return Ok(DirectoryState::Used),
+        None if position.index > 0 => format!(
+            "is empty, but the files of `{name}` have commands up to index {}. Put the directory back; or move those \
+             files away, if this is to be a new node",
+            position.index
+        ),
+        None if config.is_forced => "is empty, and `force_new_cluster` needs the data of a member".to_owned(),
+        None if restores => return Ok(DirectoryState::Restored),
+        None => return Ok(DirectoryState::New),
+    };
+    Err(Error::start(format!("{} {why}", config.data_dir.display())))
+}
+
+/// Runs before the directory is opened, because a forced run erases the evidence of a rollback.
+async fn check_forced<P: Described>(
+    identity: &synod_net::Identity,
+    founders: &Members,
+    file: &NodeFile,
+) -> Result<(), Error> {
+    if P::alone(identity.me, founders, &[]).is_none() {
+        return Err(Error::start(format!(
+            "{} cannot `force_new_cluster`; use `backup_stale`, and restore that",
+            P::NAME
+        )));
+    }
+    let peers = file.peers().addresses.into_iter();
+    let peers = peers.filter_map(|(id, urls)| Some((id.0, Address::parse("address", urls.first()?).ok()?)));
+    match ask_peers(identity, peers.collect()).await.first() {
+        Some((id, _)) => Err(Error::start(format!(
+            "node {id} is running, and would continue without this one; stop it permanently, or start without \
+             `force_new_cluster`"
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn continue_alone<P: Described>(
+    config: &synod_core::Config<P::Options>,
+    log: &mut Log,
+    found: &mut Recovered<P::Record>,
+    position: Position,
+) -> Result<(), Error> {
+    if position.index > P::open(config, found.clone(), Time::ZERO, &mut Output::default()).status().last.0 {
+        return Err(Error::start(
+            "the state machine's files are ahead of this node's log; start without `force_new_cluster`, use \
+             `backup_stale`, and restore that",
+        ));
+    }
+    let records = P::alone(config.id, &config.members, &found.records).expect("the protocol was checked");
+    records.iter().try_for_each(|record| log.append(record).map(drop)).map_err(Error::start)?;
+    log.sync().map_err(Error::start)?;
+    found.records.extend(records);
+    tracing::warn!(
+        "this node continues alone; add nodes with new IDs, and do not use `force_new_cluster` again"
+    );
+    Ok(())
 }
 
 /// The same for all nodes with the same cluster name and founders' IDs.
@@ -208,31 +280,26 @@ fn listen(config: &Config, own: &Address) -> Result<PeerListener, Error> {
     Ok(PeerListener { listener: Listener::Tcp(listener), is_tls: config.tls.is_some() })
 }
 
-fn pages<S: StateMachine>(cluster: u64, state: Arc<Mutex<State<S>>>) -> Pages {
+fn pages(cluster: u64, state: Arc<SharedState>) -> Pages {
     Box::new(move |path, query| {
         let id: u64 = query
             .strip_prefix(&format!("cluster={cluster}&id="))
             .filter(|_| path == STARTED_PAGE)?
             .parse()
             .ok()?;
-        let has_run = state.lock().members.get(&id).is_some_and(|it| it.has_started() || it.is_tombstone());
+        let has_run = state.members.lock().get(&id).is_some_and(|it| it.has_started() || it.is_tombstone());
         Some(Box::pin(std::future::ready(has_run.to_string())))
     })
 }
 
-/// What the founders that are up know of this node.
-async fn ask_founders(identity: &synod_net::Identity, founders: &BTreeMap<u64, Address>) -> Vec<PeerReport> {
+/// Those of these peers that are up, and whether each knows that this node has run.
+async fn ask_peers(identity: &synod_net::Identity, peers: BTreeMap<u64, Address>) -> Vec<(u64, bool)> {
     let synod_net::Identity { me: id, cluster, security, .. } = identity;
     let path = format!("{STARTED_PAGE}?cluster={cluster}&id={}", id.0);
-    let others = founders.iter().filter(|(other, _)| **other != id.0);
-    let asking = others
-        .map(|(_, address)| tokio::time::timeout(ASK_MAX, synod_net::http::get(address, &path, security)));
-    let answers = futures_util::future::join_all(asking).await;
-    answers
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter(|(status, body)| *status == 200 && body == "true")
-        .map(|_| PeerReport::HasRun)
-        .collect()
+    let asking = peers.iter().filter(|(other, _)| **other != id.0).map(|(other, address)| async {
+        let answer = tokio::time::timeout(ASK_MAX, synod_net::http::get(address, &path, security)).await;
+        let (status, body) = answer.ok()?.ok()?;
+        (status == 200).then_some((*other, body == "true"))
+    });
+    futures_util::future::join_all(asking).await.into_iter().flatten().collect()
 }

@@ -44,3 +44,4 @@ pub mod status;
 pub mod tls;
 pub mod values;
 mod websocket;
+pub use synod_net::unlabelled;

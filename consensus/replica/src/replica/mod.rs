@@ -253,6 +253,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let queued = self.prefetch.as_ref().map_or(0, |prefetch| prefetch.queued_bytes);
         self.unsynced.bytes() + queued > self.limits.unsynced_bytes_max && !Mutant::QueuesForTheDisk.is_on()
             || self.unsynced.is_overflowing
+            || self.machine.is_saturated()
             || self.prefetch.as_ref().is_some_and(|prefetch| prefetch.is_overdue)
     }
 

@@ -11,12 +11,12 @@ use synod_replica::{CompactionPolicy, Halt, Limits, TransferLimits};
 use super::node::{End, Health, Member, Running};
 use super::outside::Effects;
 use super::storage::{Noted, Storage};
-use super::{Event, FrozenOf, World};
+use super::{Event, FrozenOf, World, words};
 use crate::client::Ended;
 use crate::disk::Loss;
 use crate::family::Family;
 use crate::faults::FaultKind;
-use crate::machine::Audited;
+use crate::machine::{Auditable as _, Audited};
 use crate::oracle::ledger::Judging;
 use crate::subject::{Start, Subject};
 use crate::trace::{FaultDuration, TraceKind};
@@ -182,6 +182,10 @@ impl<F: Family, S: Subject> World<F, S> {
         {
             return self.disk_failed_with(id, &error.to_string());
         }
+        if let Some(name) = machine.inner.member_name() {
+            settings.attributes =
+                Some(MemberAttributes { name, client_urls: node.urls(), peer_urls: node.urls() });
+        }
         machine.ballast = ballast;
         machine.seen = (judging == Judging::Sets).then(BTreeSet::new);
         let (peers, host) = (node.known.clone(), Effects::default());
@@ -334,7 +338,7 @@ impl<F: Family, S: Subject> World<F, S> {
             self.clients.forgotten_by(id);
             self.recorder.note(now, Some(id), || {
                 TraceKind::Down(match loss {
-                    Some(loss) => format!("goes down; of what was not synced is lost: {loss:?}"),
+                    Some(loss) => format!("goes down, and loses {}", words::loss(loss)),
                     None => "goes down; its machine stays up".to_owned(),
                 })
             });

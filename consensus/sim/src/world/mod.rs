@@ -40,6 +40,7 @@ mod stills;
 mod storage;
 mod trials;
 mod watchers;
+mod words;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use synod_core::{Change, Described as _, Members, NodeId, Order, Time};
 
 use super::node::Sends;
+use super::words;
 use super::{Event, Health, Joined, Loss, World};
 use crate::disk::Damage;
 use crate::family::Family;
@@ -117,7 +118,7 @@ impl<F: Family, S: Subject> World<F, S> {
                     return;
                 }
                 self.fault(None, kind, FaultDuration::UntilMended(cuts.clone()), || {
-                    format!("partition, {}: cut {cuts:?} for {lasts:?}", shape.name())
+                    format!("partition, {}: {} are cut for {lasts:.1?}", shape.name(), words::links(&cuts))
                 });
                 self.cut_all(shape, &cuts);
                 match until {
@@ -140,13 +141,15 @@ impl<F: Family, S: Subject> World<F, S> {
                 let from = ids[(draw % count) as usize];
                 let to = ids[((draw % count + 1 + (draw >> 32) % (count - 1)) % count) as usize];
                 self.fault(None, kind, FaultDuration::Until(now + lasts), || {
-                    format!("{from:?} -> {to:?} is clogged for {lasts:?}")
+                    format!("{from:?} -> {to:?} is clogged for {lasts:.1?}")
                 });
                 self.network.clog(from, to, now + lasts);
             }
             Fault::Clog { .. } => {}
             Fault::Blackout { loss, down } => {
-                self.fault(None, kind, FaultDuration::AMoment, || format!("all lose their power ({loss:?})"));
+                self.fault(None, kind, FaultDuration::AMoment, || {
+                    format!("all lose their power, and {}", words::loss(loss))
+                });
                 for id in ids {
                     if self.node(id).running.is_some() {
                         self.crash(id, Some(loss), down);
@@ -237,16 +240,14 @@ impl<F: Family, S: Subject> World<F, S> {
                 self.crash(id, Some(loss), down);
             }
             Fault::CrashAtDisk { trap, loss, down, .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || {
-                    format!("will lose its power at the disk: {trap:?}")
-                });
+                self.fault(Some(id), kind, FaultDuration::AMoment, || words::trap(trap));
                 let node = self.node(id);
                 node.end = super::End { loss, down };
                 node.disk.arm(trap);
             }
             Fault::CrashAtSend { side, packets, skip, loss, down, .. } => {
                 self.fault(Some(id), kind, FaultDuration::AMoment, || {
-                    format!("will end at a packet: {packets:?} but {skip}")
+                    words::last_packet(packets, skip.into())
                 });
                 let node = self.node(id);
                 node.end.down = down;
@@ -254,7 +255,7 @@ impl<F: Family, S: Subject> World<F, S> {
             }
             Fault::Pause { lasts, .. } => {
                 self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
-                    format!("stands still for {lasts:?}")
+                    format!("stands still for {lasts:.1?}")
                 });
                 self.node(id).paused_until = now + lasts;
             }
@@ -267,20 +268,20 @@ impl<F: Family, S: Subject> World<F, S> {
             }
             Fault::SlowDisk { extra, lasts, .. } => {
                 self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
-                    format!("its disk takes {extra:?} longer for {lasts:?}")
+                    format!("its disk takes {extra:?} longer for {lasts:.1?}")
                 });
                 let node = self.node(id);
                 (node.slow, node.slow_until) = (extra, now + lasts);
             }
             Fault::StuckDisk { lasts, .. } => {
                 self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
-                    format!("its disk is stuck for {lasts:?}")
+                    format!("its disk is stuck for {lasts:.1?}")
                 });
                 self.node(id).stuck_until = now + lasts;
             }
             Fault::FullDisk { lasts, .. } => {
                 self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
-                    format!("its disk is full for {lasts:?}")
+                    format!("its disk is full for {lasts:.1?}")
                 });
                 let node = self.node(id);
                 node.disk.set_capacity(node.disk.used());
@@ -289,7 +290,7 @@ impl<F: Family, S: Subject> World<F, S> {
             Fault::NearlyFull { lasts, free, is_log_apart, .. } => {
                 self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
                     let volume = if is_log_apart { "data volume" } else { "disk" };
-                    format!("its {volume} has {free} free bytes for {lasts:?}")
+                    format!("its {volume} has {free} free bytes for {lasts:.1?}")
                 });
                 let disk = &self.node(id).disk;
                 if is_log_apart {
@@ -300,9 +301,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 self.later(lasts, Heal::Room(id));
             }
             Fault::DiskError { trap, down, .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || {
-                    format!("its disk will fail: {trap:?}")
-                });
+                self.fault(Some(id), kind, FaultDuration::AMoment, || words::trap(trap));
                 let node = self.node(id);
                 node.failing = true;
                 node.end.down = down;
@@ -363,7 +362,7 @@ impl<F: Family, S: Subject> World<F, S> {
         };
         if !cuts.is_empty() {
             self.fault(Some(leader), FaultKind::Partition, FaultDuration::UntilMended(cuts.clone()), || {
-                format!("is left out for {lasts:?}: cut {cuts:?}")
+                format!("is left out for {lasts:.1?}: {} are cut", words::links(&cuts))
             });
             self.cut_all(shape, &cuts);
             self.later(lasts, Heal::Links(cuts));
@@ -379,7 +378,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let pairs = all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to)));
         let cuts: Links = pairs.filter(|(from, to)| ahead(from) != ahead(to)).collect();
         if !cuts.is_empty() {
-            let text = || format!("the others are left behind for {lasts:?}: cut {cuts:?}");
+            let text =
+                || format!("the others are left behind for {lasts:.1?}: {} are cut", words::links(&cuts));
             self.fault(Some(leader), FaultKind::Partition, FaultDuration::UntilMended(cuts.clone()), text);
             self.cut_all(Shape::Halves, &cuts);
             self.fallen_apart.push((number, lasts / 8, cuts));
@@ -435,7 +435,7 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         self.fault(Some(leader), FaultKind::Members, FaultDuration::AMoment, || {
-            format!("is asked for {changes:?}")
+            format!("is asked to change the members: {changes:?}")
         });
         if let [Change::Remove(id), ..] = changes[..] {
             self.membership.dismissed.insert(id);
@@ -470,7 +470,7 @@ impl<F: Family, S: Subject> World<F, S> {
             Heal::Links(links) => {
                 links.iter().for_each(|(from, to)| self.network.mend(*from, *to));
                 self.recorder.note(self.now, None, || {
-                    let text = format!("mended {links:?}");
+                    let text = format!("{} work again", words::links(&links));
                     TraceKind::Mended { links, text }
                 });
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use synod_core::{Described, Members, NodeId, Time};
+use synod_core::{Described, Members, NodeId, Peer, Time};
 use synod_net::{Address, Inbound, PageFuture, PeerNumbers, Transport};
 use synod_node::{Caller, Credentials, Greeting, LinkEvent, Node, Rejection};
 use tokio::sync::{oneshot, watch};
@@ -158,6 +158,11 @@ impl<W: Send + 'static> Engine<W> {
         self.ask(Event::HandOver).await
     }
 
+    /// How far each peer is; empty unless this node leads.
+    pub async fn peers(&self) -> Vec<Peer> {
+        self.ask(Event::Peers).await.unwrap_or_default()
+    }
+
     /// Looks at the protocol in the event loop. `None` if the protocol is not a `P`, or the member has stopped.
     pub async fn inspect<P: 'static, T: Send + 'static>(
         &self,
@@ -181,6 +186,14 @@ impl<W: Send + 'static> Engine<W> {
     /// Sends a message to [`Service::received`] of a peer; it may be lost.
     pub fn send(&self, to: NodeId, message: Bytes) {
         self.push(Event::Send(to, message));
+    }
+
+    /// Begins a snapshot, which is saved when [`NodeStatus::snapshot`] reaches the returned index.
+    ///
+    /// # Errors
+    /// If the event loop has ended.
+    pub async fn take_snapshot(&self) -> Result<u64, Failure> {
+        self.ask(Event::Snapshot).await
     }
 
     /// Replaces the log and the snapshot by new files, from memory: for damage that was found in them.

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use synod_core::{Lsn, NodeId};
+use synod_core::{Lsn, NodeId, Peer};
 use synod_node::{
     Caller, Credentials, DiskEvent, Failure, Greeting, LinkEvent, MemberReply, MemberRequest, Place,
     Rejection,
@@ -45,6 +45,8 @@ pub(crate) enum Event<W> {
     MoveLeader(NodeId, Answer<()>),
     /// The member is about to stop, and transfers leadership first.
     HandOver(Answer<()>),
+    /// A request for the leader's view of its peers.
+    Peers(Answer<Vec<Peer>>),
     /// Work of the service.
     Run(Box<dyn FnOnce() + Send>),
     /// A look at the protocol's state.
@@ -53,6 +55,8 @@ pub(crate) enum Event<W> {
     Wake,
     /// A message for a peer's service.
     Send(NodeId, Bytes),
+    /// A snapshot is wanted; the answer is the applied index.
+    Snapshot(Answer<u64>),
     /// The log or the snapshot is damaged.
     RewriteFiles,
     /// Messages from a peer.

@@ -15,6 +15,7 @@ mod handle;
 mod host;
 mod inbox;
 mod queue;
+mod scrub;
 mod shared;
 mod startup;
 mod turn;
@@ -37,7 +38,9 @@ pub use self::applied::AppliedFile;
 pub use self::arrival::ArrivalPort;
 pub use self::disk::DiskNumbers;
 pub use self::handle::Engine;
+pub use self::scrub::Pace;
 pub use self::shared::{Counters, Signals};
+pub(crate) use self::startup::entropy;
 pub use self::startup::{Directory, DirectoryError, OpenedDirectory, first_command_number};
 
 /// Bytes of a replicated write; a larger one would exceed a peer message, and is refused.
@@ -81,6 +84,9 @@ pub trait Service: Send + 'static {
 
     /// A message of a peer's service: see [`Engine::send`].
     fn received(&mut self, _from: synod_core::NodeId, _message: bytes::Bytes) {}
+
+    /// Called before each iteration of the event loop, which takes what this proposes.
+    fn before_turn(&mut self, _now: Time) {}
 
     /// Called after each iteration of the event loop; returns when it must be called again at the latest.
     fn after_turn(&mut self, _now: Time) -> Option<Time> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use parking_lot::{Mutex, RwLock};
 use synod_core::{Members, NodeId};
@@ -68,4 +68,12 @@ pub struct Counters {
     pub leases_expired: AtomicU64,
     /// Iterations of the event loop that took too long.
     pub slow_applies: AtomicU64,
+    /// Completed passes of the scrub.
+    pub scrub_passes: AtomicU64,
+    /// Bytes that the scrub has read.
+    pub scrub_bytes: AtomicU64,
+    /// How often it has found damage in its files while it ran.
+    pub damage_found: AtomicU64,
+    /// Whether the last pass of the scrub has found the log or the snapshot damaged.
+    pub is_log_damaged: AtomicBool,
 }

@@ -109,6 +109,6 @@ pub fn first_command_number(last: u64) -> u64 {
 }
 
 /// The keys of the hasher come from the operating system.
-fn entropy() -> u64 {
+pub(crate) fn entropy() -> u64 {
     RandomState::new().hash_one(SystemTime::now())
 }

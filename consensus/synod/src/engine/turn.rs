@@ -175,6 +175,7 @@ impl<P: Described + 'static, S: Service> Turn<P, S> {
 
     fn turn(&mut self) -> Result<(), Error> {
         let now = self.shared.clock.now();
+        self.node.host_mut().service.before_turn(now);
         self.take_events(now)?;
         self.node.set_sync_time(Duration::from_micros(self.shared.disk.sync_micros.load(Relaxed)));
         self.node.tick(now);
@@ -228,11 +229,13 @@ impl<P: Described + 'static, S: Service> Turn<P, S> {
                 Event::Link(peer, event) => node.link(now, peer, event),
                 Event::MoveLeader(to, answer) => node.move_leader(now, to, answer),
                 Event::HandOver(answer) => node.hand_over(now, answer),
+                Event::Peers(answer) => _ = answer.send(Ok(node.replica().status().peers)),
                 Event::Run(work) => work(),
                 Event::Inspect(look) => look(node.replica().protocol()),
                 Event::Send(to, message) => {
                     synod_node::Host::post(node.host_mut(), to, Envelope::Service(message))
                 }
+                Event::Snapshot(answer) => _ = answer.send(Ok(node.take_snapshot().0)),
                 Event::RewriteFiles => node.rewrite_files(),
                 Event::Wake => {}
                 Event::Stop => self.past.stop = true,

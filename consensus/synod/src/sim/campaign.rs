@@ -6,17 +6,16 @@ use std::time::{Duration, Instant};
 use std::{env, fs, io, thread};
 
 use synod_sim::family::Family;
-use synod_sim::faults::{FaultKind, FaultSet};
 use synod_sim::oracle::Violation;
 use synod_sim::swarm::{self, RunOptions};
 use synod_sim::trace::{Filter, Recorder, TraceEvent, TraceKind};
 use synod_sim::world::Outcome;
 use synod_sim::{diagram, seed, shrink};
 
-use super::subject::{MachineSubject, Setup};
-use super::{Failure, FailureKind, Simulation, Summary, Testable, panics};
-
-pub(super) const SEED_VARIABLE: &str = "SYNOD_SIM_SEED";
+use super::panics;
+use super::report::{Failure, FailureKind, SEED_VARIABLE, Summary};
+use super::setup::Setup;
+use super::subject::MachineSubject;
 
 /// The time after which a failure is not shrunk any further.
 const SHRINK_TIME_MAX: Duration = Duration::from_secs(10);
@@ -29,48 +28,53 @@ const FAULTS_MAX: usize = 20;
 
 const VALID: &str = "the run's options suit the protocol";
 
+/// A simulation without its types.
+pub struct Campaign {
+    pub(super) setup: Setup,
+    pub(super) seeds: RangeInclusive<u64>,
+    pub(super) duration: Duration,
+}
+
 /// Runs all seeds, with these options of the protocol.
-pub(super) fn run<F: Family, S: Testable>(
-    simulation: &Simulation<S>,
-    options: &[(&str, &str)],
-) -> Result<Summary, Failure> {
+pub(super) fn run<F: Family>(campaign: &Campaign, options: &[(&str, &str)]) -> Result<Summary, Failure> {
     let options = RunOptions {
-        faults: FaultSet::all().without(FaultKind::Byzantine).without(FaultKind::OlderRelease),
-        safety: simulation.duration,
+        safety: campaign.duration,
         options: options.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         ..RunOptions::default()
     };
     let mut summary = Summary::default();
-    for seed in seeds(simulation) {
-        let outcome = run_seed::<F, S>(&simulation.setup, seed, &options, Recorder::default());
+    for seed in seeds(campaign) {
+        let (setup, faults) = campaign.setup.for_seed(seed);
+        let options = RunOptions { faults, ..options.clone() };
+        let outcome = run_seed::<F>(&setup, seed, &options, Recorder::default());
         if let Some(violation) = outcome.violation {
-            return Err(investigate::<F, S>(&simulation.setup, seed, &options, violation));
+            return Err(investigate::<F>(&setup, seed, &options, violation));
         }
         summary.seeds += 1;
         summary.simulated += outcome.simulated;
-        summary.commands += outcome.decided;
+        summary.commands += setup.commands.get() as u64;
         summary.faults += outcome.counts.faults.values().sum::<u64>();
         summary.snapshots += outcome.counts.saved;
     }
     Ok(summary)
 }
 
-fn seeds<S: Testable>(simulation: &Simulation<S>) -> RangeInclusive<u64> {
+fn seeds(campaign: &Campaign) -> RangeInclusive<u64> {
     let Some(text) = env::var_os(SEED_VARIABLE) else {
-        assert!(!simulation.seeds.is_empty(), "the range of seeds is empty");
-        return simulation.seeds.clone();
+        assert!(!campaign.seeds.is_empty(), "the range of seeds is empty");
+        return campaign.seeds.clone();
     };
     let seed = text.to_str().and_then(|text| text.parse().ok());
     let seed = seed.unwrap_or_else(|| panic!("{SEED_VARIABLE} must be a number, not {text:?}"));
     seed..=seed
 }
 
-fn run_seed<F: Family, S: Testable>(
-    setup: &Setup<S>,
+fn run_seed<F: Family>(
+    setup: &Setup,
     seed: u64,
     options: &RunOptions,
     recorder: Recorder,
-) -> Outcome<MachineSubject<S>> {
+) -> Outcome<MachineSubject> {
     let (outcome, location) = panics::capture(|| seed::run::<F, _>(setup, seed, options, recorder));
     let mut outcome = outcome.expect(VALID);
     if let (Some(violation), Some(location)) = (&mut outcome.violation, location)
@@ -82,18 +86,13 @@ fn run_seed<F: Family, S: Testable>(
 }
 
 /// Shrinks a failed run, and records it.
-fn investigate<F: Family, S: Testable>(
-    setup: &Setup<S>,
-    seed: u64,
-    options: &RunOptions,
-    found: Violation,
-) -> Failure {
+fn investigate<F: Family>(setup: &Setup, seed: u64, options: &RunOptions, found: Violation) -> Failure {
     let start = Instant::now();
     let has_time = || start.elapsed() < SHRINK_TIME_MAX;
     let (shrunk, _) =
-        panics::capture(|| shrink::shrink::<F, MachineSubject<S>>(setup, seed, options, &found, has_time));
+        panics::capture(|| shrink::shrink::<F, MachineSubject>(setup, seed, options, &found, has_time));
     let smallest = shrunk.expect(VALID).wishes;
-    let record = |options| run_seed::<F, S>(setup, seed, options, Recorder::recording());
+    let record = |options| run_seed::<F>(setup, seed, options, Recorder::recording());
     let failed_at = |outcome: &Outcome<_>| {
         outcome.violation.as_ref().filter(|it| it.property == found.property).map(|it| it.at)
     };
@@ -109,9 +108,9 @@ fn investigate<F: Family, S: Testable>(
             (options, found, events)
         }
     };
-    let plan = swarm::draw::<F, MachineSubject<S>>(seed, options).expect(VALID);
+    let plan = swarm::draw::<F, MachineSubject>(seed, options).expect(VALID);
     let cluster =
-        format!("nodes: {}; kinds of faults: {}; fails at {:?}", plan.nodes, plan.faults, violation.at);
+        format!("nodes: {}; kinds of faults: {}; fails at {:.1?}", plan.nodes, plan.faults, violation.at);
     let kind = FailureKind::of(violation.property);
     let mut message = match kind {
         FailureKind::Protocol => format!("{} is violated: {}", violation.property, violation.what),
@@ -121,7 +120,8 @@ fn investigate<F: Family, S: Testable>(
     if let Err(error) = &page {
         message += &format!("\n(cannot write the run's page: {error})");
     }
-    let schedule = [cluster].into_iter().chain(faults(&events)).collect();
+    let kinds = plan.faults.kinds().map(|kind| format!("{}: {}", kind.name(), kind.story()));
+    let schedule = [cluster].into_iter().chain(kinds).chain(faults(&events)).collect();
     Failure { kind, message, protocol: F::NAME, seed, schedule, page: page.ok(), is_reproducible }
 }
 

@@ -27,14 +27,23 @@
 
 mod campaign;
 mod difference;
+mod files;
+mod libc_hooks;
 mod panics;
+mod probe;
+mod program;
 mod protocols;
+mod reference;
+mod replica;
 mod report;
+mod setup;
 mod subject;
 
 use std::fmt::Debug;
+use std::marker::PhantomData;
 use std::ops::RangeInclusive;
 use std::panic::Location;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -42,9 +51,14 @@ pub use protocols::Simulate;
 pub use report::{Failure, FailureKind, Summary};
 pub use synod_core::Rng;
 
-use crate::StateMachine;
+use self::campaign::Campaign;
+use self::program::{Program, Value};
+use self::setup::{OfMachine, Setup};
+use crate::encoding::Format;
 use crate::protocol::Raft;
-use subject::{Invariant, Setup};
+#[doc(hidden)]
+pub use crate::state::mutants::Mutant;
+use crate::{BoxError, DiskStateMachine, StateMachine};
 
 /// A state machine whose states and replies can be compared and printed. Implemented automatically.
 pub trait Testable:
@@ -59,10 +73,13 @@ impl<S> Testable for S where
 
 /// A test of a state machine: one simulated cluster for each seed.
 #[must_use = "call `check` or `run`"]
-pub struct Simulation<S: Testable> {
-    setup: Setup<S>,
-    seeds: RangeInclusive<u64>,
-    duration: Duration,
+pub struct Simulation<S> {
+    campaign: Campaign,
+    machine: PhantomData<fn() -> S>,
+}
+
+fn of_machine<S: 'static, T>(function: impl Fn(&S) -> T + 'static) -> OfMachine<T> {
+    Rc::new(move |machine| function(machine.downcast_ref().expect("it is of the present version")))
 }
 
 impl<S: Testable> Simulation<S> {
@@ -74,19 +91,44 @@ impl<S: Testable> Simulation<S> {
         machine: impl Fn() -> S + 'static,
         command: impl FnMut(&mut Rng) -> S::Command + Clone + 'static,
     ) -> Self {
+        Simulation::on_disk(move |_| Ok(machine()), S::clone, command)
+    }
+}
+
+impl<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>> Simulation<S> {
+    /// As [`Simulation::new`], for a state machine with files. `open` gets a directory that is empty, or as a crash has
+    /// left it. `contents` returns the whole state as a value to compare.
+    pub fn on_disk<T: PartialEq + Debug + 'static>(
+        open: impl Fn(&Path) -> Result<S, BoxError> + 'static,
+        contents: impl Fn(&S) -> T + 'static,
+        command: impl FnMut(&mut Rng) -> S::Command + Clone + 'static,
+    ) -> Self {
         let setup = Setup {
-            machine: Rc::new(machine),
-            commands: Box::new(move || Box::new(command.clone())),
+            present: Rc::new(Program::new(open, command)),
+            older: None,
+            contents: of_machine(move |machine| Rc::new(contents(machine)) as Value),
             invariants: Vec::new(),
             model: None,
+            is_long: false,
+            commands: Rc::default(),
         };
-        Simulation { setup, seeds: 1..=20, duration: Duration::from_secs(10) }
+        Simulation {
+            campaign: Campaign { setup, seeds: 1..=20, duration: Duration::from_secs(10) },
+            machine: PhantomData,
+        }
+    }
+
+    /// In every second run, some nodes begin with the state machine of `older`, and are upgraded when they restart.
+    /// Clients send the commands of both versions. An older state is compared after this version has restored its snapshot.
+    pub fn upgrade_from<Older>(mut self, older: Simulation<Older>) -> Self {
+        self.campaign.setup.older = Some(older.campaign.setup.present);
+        self
     }
 
     /// Adds a condition that must hold after every command.
     #[track_caller]
     pub fn invariant(mut self, holds: impl Fn(&S) -> bool + 'static) -> Self {
-        self.setup.invariants.push(Invariant { holds: Rc::new(holds), location: Location::caller() });
+        self.campaign.setup.invariants.push((of_machine(holds), Location::caller()));
         self
     }
 
@@ -98,16 +140,19 @@ impl<S: Testable> Simulation<S> {
         apply: impl Fn(&mut M, S::Command) -> S::Reply + 'static,
     ) -> Self {
         let apply = Rc::new(apply);
-        self.setup.model = Some(Box::new(move || {
+        self.campaign.setup.model = Some(Rc::new(move || {
             let (mut state, apply) = (initial.clone(), apply.clone());
-            Box::new(move |command| apply(&mut state, command))
+            Box::new(move |bytes| {
+                Rc::new(apply(&mut state, Format::Named.command(bytes).expect("clients check it")))
+            })
         }));
         self
     }
 
     /// Sets the seeds; by default 1 to 20. The environment variable `SYNOD_SIM_SEED` replaces them with one seed.
-    pub fn seeds(self, seeds: RangeInclusive<u64>) -> Self {
-        Simulation { seeds, ..self }
+    pub fn seeds(mut self, seeds: RangeInclusive<u64>) -> Self {
+        self.campaign.seeds = seeds;
+        self
     }
 
     /// Runs only this seed.
@@ -116,8 +161,9 @@ impl<S: Testable> Simulation<S> {
     }
 
     /// Sets the simulated time with faults in each run; by default 10 s. Afterwards the cluster must recover.
-    pub fn duration(self, duration: Duration) -> Self {
-        Simulation { duration, ..self }
+    pub fn duration(mut self, duration: Duration) -> Self {
+        self.campaign.duration = duration;
+        self
     }
 
     /// Runs the seeds with Raft, up to the first failure.
@@ -136,7 +182,7 @@ impl<S: Testable> Simulation<S> {
     /// # Errors
     /// As [`run`](Self::run).
     pub fn run_with<P: Simulate>(&self) -> Result<Summary, Failure> {
-        P::simulate(self)
+        P::simulate(&self.campaign)
     }
 
     /// As [`run`](Self::run), for a `#[test]`.

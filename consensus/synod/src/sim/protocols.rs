@@ -8,7 +8,8 @@ use synod_core::{Described, Order, Rng};
 use synod_sim::families::Simulated;
 use synod_sim::family::{Consistency, Disruption, Family};
 
-use super::{Failure, Simulation, Summary, Testable, campaign};
+use super::campaign::{self, Campaign};
+use super::report::{Failure, Summary};
 use crate::protocol::{MultiPaxos, Paxos, PrimaryBackup, Raft};
 
 /// A protocol that can be simulated. It must deliver in one order, never undo a decision, and serve linearizable reads.
@@ -27,9 +28,9 @@ pub trait Simulate: Described + 'static {
 
     /// Our protocols override this, because the simulator also checks their logs and promises.
     #[doc(hidden)]
-    fn simulate<S: Testable>(simulation: &Simulation<S>) -> Result<Summary, Failure> {
+    fn simulate(campaign: &Campaign) -> Result<Summary, Failure> {
         const { assert!(matches!(Self::ORDER, Order::Total), "a state machine needs a total order") };
-        campaign::run::<Custom<Self>, S>(simulation, &[])
+        campaign::run::<Custom<Self>>(campaign, &[])
     }
 }
 
@@ -69,8 +70,10 @@ macro_rules! built_in {
                 Simulated::<Self>::answer_within(options)
             }
 
-            fn simulate<S: Testable>(simulation: &Simulation<S>) -> Result<Summary, Failure> {
-                campaign::run::<Simulated<Self>, S>(simulation, &$options)
+            // So that only a program that uses this protocol compiles its simulator.
+            #[inline]
+            fn simulate(campaign: &Campaign) -> Result<Summary, Failure> {
+                campaign::run::<Simulated<Self>>(campaign, &$options)
             }
         }
     )* };

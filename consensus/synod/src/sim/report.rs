@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::campaign::SEED_VARIABLE;
+pub(super) const SEED_VARIABLE: &str = "SYNOD_SIM_SEED";
 
 /// The totals of a simulation that passed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,6 +49,12 @@ pub enum FailureKind {
     NotLinearizable,
     /// The protocol violated another property, such as agreement, durability or termination.
     Protocol,
+    /// After a crash, a state machine's files do not open, or do not match the position that they report.
+    NotCrashSafe,
+    /// One version cannot read what the other has written.
+    Upgrade,
+    /// The state machine returned an error, which stops its node.
+    Stopped,
 }
 
 impl FailureKind {
@@ -61,12 +67,27 @@ impl FailureKind {
             FailureKind::Invariant => "the invariant",
             FailureKind::NotLinearizable => "linearizability",
             FailureKind::Protocol => "the protocol's contract",
+            FailureKind::NotCrashSafe => "crash safety",
+            FailureKind::Upgrade => "compatibility",
+            FailureKind::Stopped => "no error",
         }
     }
 
     pub(super) fn of(property: &str) -> FailureKind {
-        use FailureKind::{Divergence, Invariant, NotLinearizable, Panic, Protocol, SnapshotLosesState};
-        let kinds = [Divergence, SnapshotLosesState, Panic, Invariant, NotLinearizable];
+        use FailureKind::{
+            Divergence, Invariant, NotCrashSafe, NotLinearizable, Panic, Protocol, SnapshotLosesState,
+            Stopped, Upgrade,
+        };
+        let kinds = [
+            Divergence,
+            SnapshotLosesState,
+            Panic,
+            Invariant,
+            NotLinearizable,
+            NotCrashSafe,
+            Upgrade,
+            Stopped,
+        ];
         kinds.into_iter().find(|kind| kind.name() == property).unwrap_or(Protocol)
     }
 
@@ -78,6 +99,12 @@ impl FailureKind {
             FailureKind::SnapshotLosesState => {
                 Some("`snapshot` must include every field, and `restore` must replace every field")
             }
+            FailureKind::NotCrashSafe => {
+                Some("store the position in the same transaction as the data, and replace files by renaming")
+            }
+            FailureKind::Upgrade => Some(
+                "give new fields a default, and commands that the older version cannot read a feature level",
+            ),
             _ => None,
         }
     }
@@ -92,6 +119,9 @@ impl fmt::Display for FailureKind {
             FailureKind::Invariant => "an invariant is broken",
             FailureKind::NotLinearizable => "an answer is not linearizable",
             FailureKind::Protocol => "the protocol is incorrect",
+            FailureKind::NotCrashSafe => "a crash corrupts the files",
+            FailureKind::Upgrade => "two versions are incompatible",
+            FailureKind::Stopped => "the state machine fails",
         })
     }
 }

@@ -1,5 +1,14 @@
 //! The library as an application uses it: real nodes, and the simulator.
 
+mod encoding;
+mod ledger;
 mod nodes;
+mod on_disk;
+mod operations;
+mod sim_bugs;
 mod sim_machine;
 mod sim_protocol;
+mod site;
+mod slow;
+mod upgrades;
+mod versions;

@@ -1,14 +1,14 @@
 //! Nodes in one process, with real sockets and files.
 
 use std::net::TcpListener;
-use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use synod::protocol::{Described, MultiPaxos, Paxos, PrimaryBackup, Raft};
 use synod::{BoxError, Config, Error, Node, RequestId, StateMachine};
-use tempfile::TempDir;
+
+use crate::site::{Site, until};
 
 /// A list of numbers; the reply is its length.
 #[derive(Default)]
@@ -18,8 +18,8 @@ struct List(Vec<u64>);
 enum Command {
     Push(u64),
     Panic,
-    /// Needs a self-describing format.
-    Json(serde_json::Value),
+    #[serde(skip_deserializing)]
+    Unreadable,
 }
 
 impl StateMachine for List {
@@ -42,52 +42,13 @@ impl StateMachine for List {
     }
 }
 
-/// The addresses of four nodes, and a directory for their data.
-struct Site(Vec<String>, TempDir, usize);
-
 impl Site {
-    fn with_founders(founders: usize) -> Site {
-        let ports = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        Site(
-            ports.map(|port| port.local_addr().unwrap().to_string()).into(),
-            tempfile::tempdir().unwrap(),
-            founders,
-        )
-    }
-
-    fn config(&self, id: u64) -> Config {
-        self.config_in(id, &self.1.path().join(id.to_string()))
-    }
-
-    fn config_in(&self, id: u64, directory: &Path) -> Config {
-        let founders = (1..).zip(self.0[..self.2].to_vec());
-        let config = Config::new(id, directory, founders);
-        // Another test may get a port that this one has used.
-        config.cluster_name(self.1.path().to_string_lossy()).request_timeout(Duration::from_secs(30))
-    }
-
     async fn start<P: Described + Send + 'static>(
         &self,
         change: impl Fn(Config) -> Config,
     ) -> Vec<Node<List>> {
-        let starts =
-            (1..=self.2 as u64).map(|id| Node::start_with::<P>(change(self.config(id)), List::default()));
-        let nodes: Vec<_> = join_all(starts).await.into_iter().map(Result::unwrap).collect();
-        for node in &nodes {
-            until(async || node.read(|_| ()).await.is_ok()).await;
-        }
-        nodes
+        self.start_each::<P, _>(change, |_| List::default()).await
     }
-}
-
-async fn until(mut holds: impl AsyncFnMut() -> bool) {
-    for _ in 0..1200 {
-        if holds().await {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!("not within a minute");
 }
 
 async fn refusal(config: Config) -> String {
@@ -262,7 +223,7 @@ async fn a_bad_configuration_is_named() {
 async fn a_bad_command_is_refused_and_a_panic_stops_the_node() {
     let site = Site::with_founders(1);
     let node = site.start::<Raft>(|config| config).await.remove(0);
-    assert!(matches!(node.propose(Command::Json(1.into())).await, Err(Error::Refused(_))));
+    assert!(matches!(node.propose(Command::Unreadable).await, Err(Error::Refused(_))));
     let error = node.propose(Command::Panic).await.unwrap_err();
     assert!(error.to_string().contains("a planted bug"), "{error}");
     assert_eq!(node.read(|_| ()).await, Err(error));

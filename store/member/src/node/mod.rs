@@ -47,7 +47,7 @@ use synod_proxy::witness;
 use tokio::sync::{oneshot, watch};
 
 use self::proposals::{Proposal, Proposals};
-use self::shared::{ScrubFindings, Shared};
+use self::shared::Shared;
 
 /// The services' handle of the node; cheap to clone.
 #[derive(Clone)]
@@ -71,7 +71,7 @@ impl Handle {
             founders,
             stopping: watch::Sender::new(false),
             scrubbed: watch::Sender::new(0),
-            findings: ScrubFindings::default(),
+            values_lost: 0.into(),
             wakers: Arc::default(),
             signer: OnceLock::new(),
             backup: OnceLock::new(),

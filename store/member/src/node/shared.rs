@@ -27,7 +27,8 @@ pub(crate) struct Shared {
     pub(crate) stopping: watch::Sender<bool>,
     /// The last compaction whose memory has been freed.
     pub(crate) scrubbed: watch::Sender<i64>,
-    pub(crate) findings: ScrubFindings,
+    /// Damaged values of which no member has supplied a copy.
+    pub(crate) values_lost: AtomicU64,
     pub(crate) wakers: Arc<WatchWakers>,
     /// Set once, for a protocol with keys.
     pub(crate) signer: OnceLock<Arc<WitnessSigner>>,
@@ -52,14 +53,4 @@ impl Shared {
             is_learner,
         }
     }
-}
-
-/// What the scrub has done and found.
-#[derive(Debug, Default)]
-pub(crate) struct ScrubFindings {
-    pub(super) passes: AtomicU64,
-    pub(super) bytes: AtomicU64,
-    pub(super) damage: AtomicU64,
-    pub(super) is_log_damaged: AtomicBool,
-    pub(super) values_lost: AtomicU64,
 }

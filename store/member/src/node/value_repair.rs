@@ -21,7 +21,7 @@ pub(crate) const MESSAGES_MAX: usize = 16;
 
 /// Runs until the member stops. Without an inbox peers are not asked: their revisions may differ, or they may lie.
 pub(crate) async fn run(node: Handle, mut inbox: Option<mpsc::Receiver<(NodeId, Bytes)>>) {
-    let (engine, findings, asks_peers) = (node.engine(), &node.0.findings, inbox.is_some());
+    let (engine, values_lost, asks_peers) = (node.engine(), &node.0.values_lost, inbox.is_some());
     let (mut repair, mut jobs, mut ticks) =
         (ValueRepair::new(EVERY), JoinSet::new(), tokio::time::interval(EVERY));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -48,15 +48,15 @@ pub(crate) async fn run(node: Handle, mut inbox: Option<mpsc::Receiver<(NodeId, 
                 Effect::Send(to, message) => engine.send(to, message),
                 Effect::Run(job) => _ = jobs.spawn(run_long(|| job.run())),
                 Effect::RewriteFiles => engine.rewrite_files(),
-                Effect::DamageFound => _ = findings.damage.fetch_add(1, Relaxed),
+                Effect::DamageFound => _ = engine.counters().damage_found.fetch_add(1, Relaxed),
                 Effect::Report(report) => {
-                    findings.values_lost.store(report.missing as u64, Relaxed);
+                    values_lost.store(report.missing as u64, Relaxed);
                     log(&report);
                 }
             }
         }
         if !repair.is_active() {
-            findings.values_lost.store(0, Relaxed);
+            values_lost.store(0, Relaxed);
         }
     }
 }

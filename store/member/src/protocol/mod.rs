@@ -17,7 +17,7 @@ use std::path::Path;
 use std::time::Duration;
 
 pub use synod_core::Coordinator;
-use synod_core::{Described, Index, Members, NodeId};
+use synod_core::{Described, Members, NodeId};
 use synod_front::contract::Offer;
 use synod_front::values::{Address, ConfigError};
 use synod_proxy::witness::signer::Signing;
@@ -57,18 +57,6 @@ pub trait Served: Described + Send + 'static {
     /// One sentence with the difference.
     fn check_found(_options: &Self::Options, _records: &[Self::Record]) -> Result<(), ConfigError> {
         Ok(())
-    }
-
-    /// The initial log of a member whose cluster is created from a snapshot at this index; `None` if the protocol does
-    /// not support that.
-    fn founding(_at: Index, _members: Members) -> Option<Vec<Self::Record>> {
-        None
-    }
-
-    /// The records to append to this member's log so that it continues as a cluster of one with everything in its log
-    /// (empty if it is one already); `None` if the protocol does not support that.
-    fn alone(_me: NodeId, _founders: &Members, _records: &[Self::Record]) -> Option<Vec<Self::Record>> {
-        None
     }
 
     /// The key that signs this member's answers to a proxy, in a protocol with keys.

@@ -1,9 +1,8 @@
 //! Serves Raft.
 
-use synod_core::{Index, Members, NodeId};
 use synod_front::contract::Offer;
 use synod_front::values::ConfigError;
-use synod_protocols::raft::{Options, Raft, Record};
+use synod_protocols::raft::{Options, Raft};
 
 use super::{Chosen, LEADER_PRIORITY, LEASE_READS, OptionSources, Served};
 use crate::flag::Flag;
@@ -31,14 +30,6 @@ impl Served for Raft {
         options.lease_reads = from.flags.switch(LEASE_READS.name)?;
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
         Ok(options)
-    }
-
-    fn founding(at: Index, members: Members) -> Option<Vec<Record>> {
-        Some(Raft::founding(at, members))
-    }
-
-    fn alone(me: NodeId, founders: &Members, records: &[Record]) -> Option<Vec<Record>> {
-        Some(Raft::alone(me, founders, records))
     }
 
     fn offer(_: &Chosen) -> Offer {

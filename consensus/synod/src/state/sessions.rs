@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 /// Clients whose last request a library node remembers; the one that has been idle longest is forgotten first.
 const SESSIONS_MAX: usize = 100_000;
 
+/// Stands for a reply that is not known; no value has this encoding.
+pub(crate) const NO_REPLY: &[u8] = crate::encoding::MAGIC;
+
 /// Identifies a request across retries, nodes and restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RequestId {
@@ -28,14 +31,14 @@ pub(crate) enum Seen<'a> {
 }
 
 /// All sessions; part of the replicated state.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Sessions {
     by_client: BTreeMap<u64, Session>,
     /// The clients, in the order of their last requests.
     by_age: BTreeMap<u64, u64>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct Session {
     sequence: u64,
     age: u64,
@@ -52,17 +55,36 @@ impl Sessions {
         }
     }
 
-    pub(crate) fn record(&mut self, id: RequestId, reply: Vec<u8>) {
+    /// Records a new request, whose reply follows. Returns the client that is forgotten in its place.
+    pub(crate) fn record(&mut self, id: RequestId) -> Option<u64> {
         let age = self.by_age.last_key_value().map_or(0, |(age, _)| age + 1);
         self.by_age.insert(age, id.client);
-        if let Some(before) = self.by_client.insert(id.client, Session { sequence: id.sequence, age, reply })
-        {
+        let session = Session { sequence: id.sequence, age, reply: NO_REPLY.to_vec() };
+        if let Some(before) = self.by_client.insert(id.client, session) {
             self.by_age.remove(&before.age);
         }
-        if self.by_client.len() > SESSIONS_MAX
-            && let Some((_, client)) = self.by_age.pop_first()
-        {
-            self.by_client.remove(&client);
+        let (_, client) = (self.by_client.len() > SESSIONS_MAX).then(|| self.by_age.pop_first())??;
+        self.by_client.remove(&client).map(|_| client)
+    }
+
+    /// Stores a reply, if its request is the client's last one.
+    pub(crate) fn set_reply(&mut self, id: RequestId, reply: &[u8]) {
+        if let Some(session) = self.by_client.get_mut(&id.client).filter(|it| it.sequence == id.sequence) {
+            session.reply = reply.to_vec();
+        }
+    }
+
+    /// A client's sequence number and reply, for a state machine to store.
+    pub(crate) fn stored(&self, client: u64) -> Option<Vec<u8>> {
+        self.by_client
+            .get(&client)
+            .map(|session| [&session.sequence.to_le_bytes(), &session.reply[..]].concat())
+    }
+
+    /// Takes the reply from such bytes.
+    pub(crate) fn recover(&mut self, client: u64, stored: &[u8]) {
+        if let Some((sequence, reply)) = stored.split_first_chunk() {
+            self.set_reply(RequestId { client, sequence: u64::from_le_bytes(*sequence) }, reply);
         }
     }
 }
@@ -74,9 +96,10 @@ mod tests {
     #[test]
     fn the_longest_idle_client_is_forgotten() {
         let (mut sessions, id) = (Sessions::default(), |client, sequence| RequestId { client, sequence });
-        (0..SESSIONS_MAX as u64).for_each(|client| sessions.record(id(client, 1), Vec::new()));
-        sessions.record(id(0, 2), vec![7]);
-        sessions.record(id(u64::MAX, 1), Vec::new());
+        assert!((0..SESSIONS_MAX as u64).all(|client| sessions.record(id(client, 1)).is_none()));
+        sessions.record(id(0, 2));
+        sessions.set_reply(id(0, 2), &[7]);
+        assert_eq!(sessions.record(id(u64::MAX, 1)), Some(1));
         assert!(matches!(sessions.look_up(id(0, 2)), Seen::Applied([7])));
         assert!(matches!(sessions.look_up(id(0, 1)), Seen::Superseded));
         assert!(matches!(sessions.look_up(id(1, 1)), Seen::New));

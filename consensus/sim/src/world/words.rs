@@ -1,0 +1,58 @@
+//! Faults in plain words, for traces and reports.
+
+use synod_core::NodeId;
+
+use crate::disk::{Call, Effect, Loss, Trap};
+use crate::faults::Packets;
+
+/// What a power failure takes.
+pub(super) fn loss(loss: Loss) -> &'static str {
+    match loss {
+        Loss::Nothing => "no data",
+        Loss::Everything => "all unsynced data",
+        Loss::Suffix => "the end of the unsynced data",
+        Loss::Sectors => "some unsynced sectors",
+        Loss::Reordered => "some unsynced writes",
+        Loss::Names => "the unsynced file names",
+    }
+}
+
+pub(super) fn trap(Trap { skip, only, effect }: Trap) -> String {
+    let call = match only {
+        Some(Call::Write) => "write",
+        Some(Call::Read) => "read",
+        Some(Call::Rename) => "rename",
+        Some(Call::Remove) => "file deletion",
+        Some(Call::Create) => "file creation",
+        Some(Call::SyncDir) => "directory sync",
+        Some(Call::SyncData | Call::SyncAll | Call::Settle) => "sync",
+        Some(Call::Preallocate | Call::Shrink) => "change of a file's size",
+        Some(Call::List | Call::Open) | None => "disk operation",
+    };
+    let call = coming(call, skip);
+    match effect {
+        Effect::CutBefore => format!("will lose its power during {call}"),
+        Effect::CutAfter => format!("will lose its power right after {call}"),
+        Effect::FailOnce => format!("its disk will fail once, at {call}"),
+        Effect::FailForEver => format!("its disk will keep failing, beginning with {call}"),
+    }
+}
+
+pub(super) fn last_packet(packets: Packets, skip: u64) -> String {
+    let message = if packets == Packets::Rare { "rare message (such as a vote)" } else { "message" };
+    format!("will crash at {}", coming(message, skip))
+}
+
+fn coming(event: &str, skip: u64) -> String {
+    if skip == 0 { format!("its next {event}") } else { format!("{event} number {} from now", skip + 1) }
+}
+
+/// Directed links, with both directions as one.
+pub(super) fn links(links: &[(NodeId, NodeId)]) -> String {
+    let link = |&(from, to): &(NodeId, NodeId)| match links.contains(&(to, from)) {
+        true => (from < to).then(|| format!("between {from:?} and {to:?}")),
+        false => Some(format!("from {from:?} to {to:?}")),
+    };
+    let named: Vec<_> = links.iter().filter_map(link).collect();
+    if named.is_empty() { "no links".to_owned() } else { format!("the links {}", named.join(", ")) }
+}

@@ -1,0 +1,83 @@
+//! Backup files: [`MAGIC`], an index, a [snapshot](crate::state::snapshot) for a new cluster that begins at that index,
+//! and the CRC-32C of all that. Numbers are little-endian.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::Path;
+use std::sync::Arc;
+
+use crc32c::{Crc32cReader, Crc32cWriter};
+use synod_core::{Described, Index, Lineage, Members, Wire};
+use synod_wal::{Disk, Identity, Log, LogOptions};
+
+use crate::BoxError;
+use crate::engine::entropy;
+use crate::running::long_file::{create_private, write_long};
+use crate::state::jobs::{Capture, Jobs};
+use crate::state::snapshot::{ClusterPart, Head};
+
+const MAGIC: &[u8; 15] = b"synod-backup 1\n";
+const SUM_BYTES: u64 = 4;
+
+pub(crate) fn write(path: &Path, Capture { applied, view }: Capture, jobs: &Jobs) -> io::Result<()> {
+    let at = Index(applied.position.index + 1);
+    // With an identity of its own, founders that restore different backups refuse each other.
+    let mut lineage = Lineage::default();
+    lineage.add_mark(at, entropy(), 0);
+    let lineage = lineage.saved().map(|saved| saved.to_bytes().to_vec());
+    let head = Head {
+        cluster: ClusterPart { lineage, members: Vec::new(), is_named: true },
+        applied,
+        has_state: true,
+    };
+    let mut view = view.expect("a copy has a view");
+
+    let path = std::path::absolute(path)?;
+    let unfinished = path.with_added_extension(format!("{:x}.part", entropy()));
+    let file = create_private(&unfinished)?;
+    let written = write_long(&file, jobs, &mut |out| {
+        let mut out = Crc32cWriter::new(out);
+        out.write_all(&[&MAGIC[..], &at.0.to_le_bytes()].concat())?;
+        head.write_to(&mut out)?;
+        view.write_to(&mut out).map_err(io::Error::other)?;
+        out.write_all(&out.crc32c().to_le_bytes())
+    });
+    let named = written.and_then(|()| file.sync_all()).and_then(|()| fs::rename(&unfinished, &path));
+    named.inspect_err(|_| _ = fs::remove_file(&unfinished))?;
+    File::open(path.parent().unwrap_or(&path))?.sync_all()
+}
+
+/// Gives a new data directory the snapshot and the log of a founder.
+pub(crate) fn restore<P: Described>(
+    path: &Path,
+    disk: Arc<dyn Disk>,
+    identity: Identity,
+    founders: &Members,
+) -> Result<(), BoxError> {
+    let mut file = File::open(path)?;
+    let mut content = Crc32cReader::new((&file).take(file.metadata()?.len().saturating_sub(SUM_BYTES)));
+    let mut start = Vec::new();
+    (&mut content).take(MAGIC.len() as u64 + 8).read_to_end(&mut start)?;
+    let at = start.strip_prefix(MAGIC).and_then(|index| index.try_into().ok());
+    let at = Index(u64::from_le_bytes(
+        at.ok_or("it is not a file of `Node::backup`, or a later release wrote it")?,
+    ));
+    let records = P::founding(at, founders.clone()).ok_or("only Raft can found a cluster from a backup")?;
+
+    let (mut log, found) = Log::open(disk, identity, LogOptions::default())?;
+    // These few may be from a restore that was interrupted.
+    if found.records.len() > records.len() {
+        return Err("the data directory has a log, and must be empty".into());
+    }
+    let mut snapshot = log.snapshots().create(at)?;
+    io::copy(&mut content, &mut snapshot)?;
+    let (found, mut stored) = (content.crc32c(), [0; SUM_BYTES as usize]);
+    file.read_exact(&mut stored)?;
+    if found.to_le_bytes() != stored {
+        return Err("it does not match its checksum: it is damaged or incomplete".into());
+    }
+    snapshot.finish()?;
+    log.checkpoint(at, &records)?.remove()?;
+    log.mark()?;
+    Ok(())
+}

@@ -1,0 +1,55 @@
+//! The first byte of each value in the named format, and the format's error.
+//!
+//! A struct is a map from field names to values. A unit variant is its name, and any other variant a map from its name
+//! to its content. Lengths and large numbers are LEB128; everything else is little-endian.
+
+/// Bytes below this are themselves a number. It and the next 31 are followed by a text of 0 to 31 bytes.
+pub(super) const SHORT_TEXT: u8 = 0x80;
+pub(super) const UNIT: u8 = 0xa0;
+pub(super) const NONE: u8 = 0xa1;
+pub(super) const SOME: u8 = 0xa2;
+pub(super) const FALSE: u8 = 0xa3;
+pub(super) const TRUE: u8 = 0xa4;
+pub(super) const BYTE: u8 = 0xa5;
+pub(super) const POSITIVE: u8 = 0xa6;
+/// Followed by the number's complement.
+pub(super) const NEGATIVE: u8 = 0xa7;
+pub(super) const F32: u8 = 0xa8;
+pub(super) const F64: u8 = 0xa9;
+pub(super) const TEXT: u8 = 0xaa;
+pub(super) const BYTES: u8 = 0xab;
+/// A list of `u8`, stored like [`BYTES`].
+pub(super) const BYTE_LIST: u8 = 0xac;
+/// Lists and maps continue up to [`END`].
+pub(super) const LIST: u8 = 0xad;
+pub(super) const MAP: u8 = 0xae;
+pub(super) const END: u8 = 0xaf;
+
+/// Boxed twice, so that a result fits into registers.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+#[allow(clippy::box_collection)]
+pub(super) struct Error(Box<String>);
+
+impl Error {
+    #[cold]
+    pub(super) fn new(text: impl std::fmt::Display) -> Error {
+        Error(Box::new(text.to_string()))
+    }
+
+    pub(super) fn unknown_field(name: &str) -> Error {
+        Error::new(format_args!("it has a value for the field `{name}`, which this type does not have"))
+    }
+}
+
+impl serde::ser::Error for Error {
+    fn custom<T: std::fmt::Display>(text: T) -> Error {
+        Error::new(text)
+    }
+}
+
+impl serde::de::Error for Error {
+    fn custom<T: std::fmt::Display>(text: T) -> Error {
+        Error::new(text)
+    }
+}

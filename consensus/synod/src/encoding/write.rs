@@ -1,0 +1,349 @@
+//! Writes the [named format](super::tag).
+
+use serde::ser::{self, Serialize};
+
+use super::tag::{self, Error};
+
+type Written = Result<(), Error>;
+
+pub(super) struct Writer {
+    pub(super) out: Vec<u8>,
+    /// Whether maps and hash sets are sorted, so that equal values have equal bytes.
+    pub(super) sorts: bool,
+}
+
+impl Writer {
+    #[inline]
+    fn byte(&mut self, byte: u8) -> Written {
+        self.out.push(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn number(&mut self, tag: u8, mut number: u128) -> Written {
+        self.out.push(tag);
+        while number >= 0x80 {
+            self.out.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.byte(number as u8)
+    }
+
+    #[inline]
+    fn raw(&mut self, bytes: &[u8]) -> Written {
+        self.out.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    #[inline]
+    fn variant(&mut self, name: &str) -> Written {
+        self.byte(tag::MAP)?;
+        name.serialize(self)
+    }
+
+    fn collect<T>(
+        &mut self,
+        tag: u8,
+        items: impl IntoIterator<Item = T>,
+        write: impl Fn(T, &mut Writer) -> Written,
+    ) -> Written {
+        self.byte(tag)?;
+        let (start, mut sorted) = (self.out.len(), Vec::new());
+        for item in items {
+            write(item, self)?;
+            sorted.extend(self.sorts.then(|| self.out.split_off(start)));
+        }
+        sorted.sort_unstable();
+        self.out.extend(sorted.concat());
+        self.byte(tag::END)
+    }
+}
+
+macro_rules! widened {
+    ($wide:ident: $($method:ident $type:ty),*) => { $(
+        #[inline]
+        fn $method(self, number: $type) -> Written {
+            self.$wide(number.into())
+        }
+    )* };
+}
+
+impl<'a> ser::Serializer for &'a mut Writer {
+    type Ok = ();
+    type Error = Error;
+    type SerializeSeq = List<'a>;
+    type SerializeTuple = List<'a>;
+    type SerializeTupleStruct = List<'a>;
+    type SerializeTupleVariant = List<'a>;
+    type SerializeMap = Self;
+    type SerializeStruct = Self;
+    type SerializeStructVariant = Self;
+
+    widened!(serialize_u128: serialize_u16 u16, serialize_u32 u32, serialize_u64 u64);
+    widened!(serialize_i128: serialize_i8 i8, serialize_i16 i16, serialize_i32 i32, serialize_i64 i64);
+
+    #[inline]
+    fn serialize_u8(self, number: u8) -> Written {
+        self.raw(&[tag::BYTE, number])
+    }
+
+    #[inline]
+    fn serialize_u128(self, number: u128) -> Written {
+        if number < u128::from(tag::SHORT_TEXT) {
+            self.byte(number as u8)
+        } else {
+            self.number(tag::POSITIVE, number)
+        }
+    }
+
+    #[inline]
+    fn serialize_i128(self, number: i128) -> Written {
+        if number < 0 {
+            self.number(tag::NEGATIVE, !number as u128)
+        } else {
+            self.serialize_u128(number as u128)
+        }
+    }
+
+    fn serialize_bool(self, value: bool) -> Written {
+        self.byte(if value { tag::TRUE } else { tag::FALSE })
+    }
+
+    fn serialize_f32(self, number: f32) -> Written {
+        self.byte(tag::F32)?;
+        self.raw(&number.to_le_bytes())
+    }
+
+    fn serialize_f64(self, number: f64) -> Written {
+        self.byte(tag::F64)?;
+        self.raw(&number.to_le_bytes())
+    }
+
+    fn serialize_char(self, letter: char) -> Written {
+        self.serialize_str(letter.encode_utf8(&mut [0; 4]))
+    }
+
+    #[inline]
+    fn serialize_str(self, text: &str) -> Written {
+        match text.len() {
+            short @ ..32 => self.byte(tag::SHORT_TEXT + short as u8)?,
+            long => self.number(tag::TEXT, long as u128)?,
+        }
+        self.raw(text.as_bytes())
+    }
+
+    fn serialize_bytes(self, bytes: &[u8]) -> Written {
+        self.number(tag::BYTES, bytes.len() as u128)?;
+        self.raw(bytes)
+    }
+
+    fn serialize_none(self) -> Written {
+        self.byte(tag::NONE)
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Written {
+        self.byte(tag::SOME)?;
+        value.serialize(self)
+    }
+
+    fn serialize_unit(self) -> Written {
+        self.byte(tag::UNIT)
+    }
+
+    fn serialize_unit_struct(self, _: &str) -> Written {
+        self.byte(tag::UNIT)
+    }
+
+    fn serialize_unit_variant(self, _: &str, _: u32, variant: &str) -> Written {
+        self.serialize_str(variant)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Written {
+        value.serialize(self)
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        _: &str,
+        _: u32,
+        variant: &str,
+        value: &T,
+    ) -> Written {
+        self.variant(variant)?;
+        value.serialize(&mut *self)?;
+        self.byte(tag::END)
+    }
+
+    #[inline]
+    fn serialize_seq(self, _: Option<usize>) -> Result<List<'a>, Error> {
+        self.byte(tag::LIST)?;
+        Ok(List { start: self.out.len(), writer: self, has_only_bytes: true })
+    }
+
+    #[inline]
+    fn serialize_tuple(self, _: usize) -> Result<List<'a>, Error> {
+        self.serialize_seq(None)
+    }
+
+    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<List<'a>, Error> {
+        self.serialize_seq(None)
+    }
+
+    fn serialize_tuple_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<List<'a>, Error> {
+        self.variant(variant)?;
+        self.serialize_seq(None)
+    }
+
+    #[inline]
+    fn serialize_map(self, _: Option<usize>) -> Result<Self, Error> {
+        self.byte(tag::MAP).map(|()| self)
+    }
+
+    #[inline]
+    fn serialize_struct(self, _: &str, _: usize) -> Result<Self, Error> {
+        self.serialize_map(None)
+    }
+
+    #[inline]
+    fn serialize_struct_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<Self, Error> {
+        self.variant(variant)?;
+        self.serialize_map(None)
+    }
+
+    fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(self, entries: I) -> Written {
+        self.collect(tag::MAP, entries, |(key, value), writer| {
+            key.serialize(&mut *writer)?;
+            value.serialize(writer)
+        })
+    }
+
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Written {
+        // Serde has no notion of a set.
+        let is_unordered = |name: &str| name.ends_with("HashSet") || name.ends_with("BinaryHeap");
+        if self.sorts && std::any::type_name::<I>().split('<').next().is_some_and(is_unordered) {
+            return self.collect(tag::LIST, items, |item, writer| item.serialize(writer));
+        }
+        let mut list = self.serialize_seq(None)?;
+        items.into_iter().try_for_each(|item| list.push(&item))?;
+        list.finish()
+    }
+}
+
+/// A list that is being written. While all its items are `u8`, they have no tags.
+pub(super) struct List<'a> {
+    writer: &'a mut Writer,
+    start: usize,
+    has_only_bytes: bool,
+}
+
+impl List<'_> {
+    #[inline]
+    fn push<T: Serialize + ?Sized>(&mut self, item: &T) -> Written {
+        let at = self.writer.out.len();
+        item.serialize(&mut *self.writer)?;
+        match &mut self.writer.out[at..] {
+            _ if !self.has_only_bytes => {}
+            [first @ tag::BYTE, byte] => {
+                *first = *byte;
+                self.writer.out.pop();
+            }
+            _ => self.tag_bytes(at),
+        }
+        Ok(())
+    }
+
+    fn tag_bytes(&mut self, end: usize) {
+        self.has_only_bytes = false;
+        if end > self.start {
+            let out = &mut self.writer.out;
+            let tagged: Vec<u8> = out[self.start..end].iter().flat_map(|byte| [tag::BYTE, *byte]).collect();
+            out.splice(self.start..end, tagged);
+        }
+    }
+
+    fn finish(&mut self) -> Written {
+        let (start, end) = (self.start, self.writer.out.len());
+        if !self.has_only_bytes {
+            return self.writer.byte(tag::END);
+        }
+        // The length is known only now, and goes before the bytes.
+        self.writer.number(tag::BYTE_LIST, (end - start) as u128)?;
+        let out = &mut self.writer.out;
+        let mut header = [0; 11];
+        let header = &mut header[..out.len() - end];
+        header.copy_from_slice(&out[end..]);
+        out.copy_within(start..end, start - 1 + header.len());
+        out[start - 1..][..header.len()].copy_from_slice(header);
+        out.pop();
+        Ok(())
+    }
+}
+
+/// The last argument closes the map around a variant.
+macro_rules! lists {
+    ($($trait:ident $method:ident $closing:expr;)*) => { $(
+        impl ser::$trait for List<'_> {
+            type Ok = ();
+            type Error = Error;
+
+            #[inline]
+            fn $method<T: Serialize + ?Sized>(&mut self, item: &T) -> Written {
+                self.push(item)
+            }
+
+            #[inline]
+            fn end(mut self) -> Written {
+                self.finish()?;
+                self.writer.raw(&$closing)
+            }
+        }
+    )* };
+}
+
+lists! {
+    SerializeSeq serialize_element [];
+    SerializeTuple serialize_element [];
+    SerializeTupleStruct serialize_field [];
+    SerializeTupleVariant serialize_field [tag::END];
+}
+
+macro_rules! structs {
+    ($($trait:ident $closing:expr;)*) => { $(
+        impl ser::$trait for &mut Writer {
+            type Ok = ();
+            type Error = Error;
+
+            #[inline]
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Written {
+                ser::SerializeMap::serialize_entry(self, name, value)
+            }
+
+            #[inline]
+            fn end(self) -> Written {
+                self.raw(&$closing)
+            }
+        }
+    )* };
+}
+
+structs! {
+    SerializeStruct [tag::END];
+    SerializeStructVariant [tag::END; 2];
+}
+
+impl ser::SerializeMap for &mut Writer {
+    type Ok = ();
+    type Error = Error;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Written {
+        key.serialize(&mut **self)
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
+        value.serialize(&mut **self)
+    }
+
+    fn end(self) -> Written {
+        self.byte(tag::END)
+    }
+}

@@ -1,0 +1,109 @@
+//! The scrub: reads the files of a running node from the disk, slowly and repeatedly, to find damage before a restart
+//! does. A damaged log or snapshot is written again from the state.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use synod_net::priority;
+use synod_wal::Scrubber;
+
+use super::Engine;
+
+const NICENESS: i32 = 5;
+/// The pause before a pass that need not wait for the interval.
+const SHORT_PAUSE: Duration = Duration::from_secs(10);
+/// Bytes that such passes may read after a start, when a wrong disk or a bad copy is most likely to show.
+const EARLY_BYTES_MAX: u64 = 64 << 20;
+/// What the first pass reads without a pause, so that a small store is checked by the time that it serves clients.
+const HEAD_START_BYTES: u64 = 128 << 20;
+/// Shorter waits are added up, and longer ones split.
+const SLEEP_STEP: Duration = Duration::from_millis(100);
+
+/// Limits the rate of reading.
+struct RateLimiter {
+    bytes_per_step: u64,
+    credit: u64,
+    /// Gone once the member has stopped.
+    is_wanted: Weak<()>,
+}
+
+impl RateLimiter {
+    fn wait_for(&mut self, bytes: u64) -> bool {
+        while self.credit < bytes && self.is_wanted.strong_count() > 0 {
+            std::thread::sleep(SLEEP_STEP);
+            self.credit = self.credit.saturating_add(self.bytes_per_step);
+        }
+        self.credit = self.credit.saturating_sub(bytes);
+        self.is_wanted.strong_count() > 0
+    }
+}
+
+/// Takes the size of each part that was read, may wait, and returns whether to continue.
+pub type Pace<'a> = &'a mut dyn FnMut(usize) -> bool;
+
+impl<W: Send + 'static> Engine<W> {
+    /// Scrubs at this rate until it is dropped. Each pass begins with `own_files`, for those of the state machine.
+    pub async fn scrub(
+        self,
+        log: Scrubber,
+        bytes_per_second: u64,
+        interval: Duration,
+        own_files: impl Fn(Pace<'_>) + Clone + Send + 'static,
+    ) {
+        let wanted = Arc::new(());
+        let bytes_per_step = bytes_per_second.div_ceil(1000 / SLEEP_STEP.as_millis() as u64);
+        if bytes_per_step == 0 {
+            return;
+        }
+        let mut credit = HEAD_START_BYTES;
+        // By then the event loop shows whether the start has found damage.
+        tokio::time::sleep(SLEEP_STEP).await;
+        if self.status().is_repairing {
+            let _ = self.signals().wait_for(|signals| signals.is_open).await;
+        }
+        loop {
+            let limiter = RateLimiter {
+                bytes_per_step,
+                credit: std::mem::take(&mut credit),
+                is_wanted: Arc::downgrade(&wanted),
+            };
+            let (engine, log, own_files) = (self.clone(), log.clone(), own_files.clone());
+            let pass = move || engine.scrub_once(&log, limiter, own_files);
+            // A thread cannot get its priority back, so this is not one of the runtime's. The panic hook reports a failure.
+            let _ = tokio::task::spawn_blocking(|| std::thread::spawn(pass).join()).await;
+            let counters = self.counters();
+            // Only a pass shows that a damaged log was replaced.
+            let is_soon =
+                counters.is_log_damaged.load(Relaxed) || counters.scrub_bytes.load(Relaxed) < EARLY_BYTES_MAX;
+            tokio::time::sleep(if is_soon { SHORT_PAUSE.min(interval) } else { interval }.max(SLEEP_STEP))
+                .await;
+        }
+    }
+
+    fn scrub_once(&self, log: &Scrubber, mut limiter: RateLimiter, own_files: impl Fn(Pace<'_>)) {
+        priority::lower(NICENESS);
+        let counters = self.counters();
+        let mut pace = |bytes: usize| {
+            counters.scrub_bytes.fetch_add(bytes as u64, Relaxed);
+            limiter.wait_for(bytes as u64)
+        };
+        own_files(&mut pace);
+        let damage = log.check(&mut pace).err().and_then(|error| {
+            error.damage().or_else(|| {
+                tracing::warn!(%error, "the scrub cannot read the log");
+                None
+            })
+        });
+        match (counters.is_log_damaged.swap(damage.is_some(), Relaxed), damage) {
+            (was_known, Some(damage)) => {
+                counters.damage_found.fetch_add(u64::from(!was_known), Relaxed);
+                tracing::error!(damage, "the scrub has found damage; the next snapshot replaces the file");
+                self.rewrite_files();
+            }
+            (true, None) => tracing::info!("the damaged log or snapshot is replaced"),
+            (false, None) => {}
+        }
+        counters.scrub_passes.fetch_add(1, Relaxed);
+    }
+}

@@ -1,0 +1,147 @@
+//! The status of a node, its changes, and tasks that follow its leadership.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use synod_core::NodeId;
+
+use super::handle::Node;
+use crate::running::shared::Shared;
+use crate::state::version::Version;
+use crate::{DiskStateMachine, Error};
+
+/// A node's view of the cluster, which may be out of date.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// This node.
+    pub id: u64,
+    /// The leader, if this node knows one.
+    pub leader: Option<u64>,
+    /// The term, which grows with each election.
+    pub term: u64,
+    /// The position in the log up to which this node has applied commands.
+    pub applied: u64,
+    /// The members, by ascending ID.
+    pub members: Vec<Member>,
+    /// The highest [feature level](crate::StateMachine::feature_level) that all members know.
+    pub feature_level: u64,
+    /// Why this node has stopped, if it has. It then knows no leader.
+    pub stopped: Option<String>,
+}
+
+/// A member of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Member {
+    /// Its ID.
+    pub id: u64,
+    /// Its `host:port`.
+    pub address: String,
+    /// Whether it receives the log without a vote.
+    pub is_learner: bool,
+}
+
+/// The stream of [`Node::status_changes`]. It does not keep the node running.
+#[must_use]
+pub struct StatusChanges(stream::Fuse<BoxStream<'static, Status>>);
+
+impl StatusChanges {
+    /// Waits for the next status; `None` after the one that says why the node has stopped.
+    pub async fn next(&mut self) -> Option<Status> {
+        self.0.next().await
+    }
+}
+
+impl Stream for StatusChanges {
+    type Item = Status;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Status>> {
+        self.0.poll_next_unpin(context)
+    }
+}
+
+fn status_of(shared: &Shared) -> Status {
+    let engine = &shared.engine;
+    let stopped = shared.stop_reason();
+    let (status, members, progress) = (engine.status(), engine.members(), shared.state.jobs.progress());
+    let member = |id: NodeId| Member {
+        id: id.0,
+        address: engine.addresses(id).first().map(|address| address.authority()).unwrap_or_default(),
+        is_learner: members.learners.contains(&id),
+    };
+    let feature_level = shared.state.members.lock().values().filter_map(Version::of).map(|it| it.level).min();
+    Status {
+        id: shared.config.id,
+        leader: status.leader.filter(|_| !progress.is_closed).map(|leader| leader.0),
+        term: status.term,
+        applied: progress.applied,
+        members: members.all().map(member).collect(),
+        feature_level: feature_level.unwrap_or(0),
+        stopped,
+    }
+}
+
+impl<S: DiskStateMachine> Node<S> {
+    /// This node's view of the cluster.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        status_of(self.shared())
+    }
+
+    /// The present status, and then each that differs from the one before. A slow reader gets only the newest.
+    pub fn status_changes(&self) -> StatusChanges {
+        let changes = stream::unfold((self.shared().clone(), None::<Status>), |(shared, last)| async move {
+            if last.as_ref().is_some_and(|last| last.stopped.is_some()) {
+                return None;
+            }
+            let status =
+                shared.until(|| Some(status_of(&shared)).filter(|it| last.as_ref() != Some(it))).await;
+            Some((status.clone(), (shared, Some(status))))
+        });
+        StatusChanges(changes.boxed().fuse())
+    }
+
+    /// Runs `task` each time that this node becomes the leader and has applied all earlier commands, and drops it when
+    /// that leadership ends. Returns when the node has stopped.
+    ///
+    /// A leader that is cut off learns it late, so two tasks may overlap. Their argument is the term, which is higher for
+    /// the later leader: use it as a fencing token. Basic Paxos has no leader.
+    ///
+    /// # Errors
+    /// As [`Node::stopped`].
+    pub async fn while_leader<F: Future<Output = ()>>(
+        &self,
+        mut task: impl FnMut(u64) -> F,
+    ) -> Result<(), Error> {
+        let shared = self.shared();
+        let leadership = || {
+            let status = shared.engine.status();
+            let leads = status.leader == Some(NodeId(shared.config.id)) && !status.is_isolated;
+            (leads && !shared.is_stopping()).then_some(status.term)
+        };
+        while let Some(term) =
+            shared.until(|| if shared.is_stopping() { Some(None) } else { leadership().map(Some) }).await
+        {
+            let work = async {
+                if shared.barrier().await.is_ok() {
+                    task(term).await;
+                    std::future::pending::<()>().await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = shared.until(|| (leadership() != Some(term)).then_some(())) => {}
+                () = work => {}
+            }
+        }
+        self.stopped().await
+    }
+}
+
+impl<S: DiskStateMachine> std::fmt::Debug for Node<S> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Node").field(&self.status()).finish()
+    }
+}

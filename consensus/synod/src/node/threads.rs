@@ -1,0 +1,118 @@
+//! The two threads of a node beside those of its disk: one runs the protocol, and one the application.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use synod_core::Described;
+
+use crate::engine::{self, Stop};
+use crate::error::panic_message;
+use crate::running::application::Application;
+use crate::running::host::RealHost;
+use crate::running::shared::Shared;
+use crate::state::applier::Applier;
+use crate::state::machine_lock::MachineLock;
+use crate::state::replicated::Replicated;
+use crate::{BoxError, Config, DiskStateMachine, Error, start};
+
+/// How long dropping a library node waits for its state machine to end the present batch.
+const DROP_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// After a batch that took this long, the applier pauses for a waiting read.
+const SLOW_BATCH: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(1);
+
+/// Dropping it stops the node.
+pub(super) struct Threads {
+    pub(super) shared: Arc<Shared>,
+}
+
+impl Threads {
+    pub(super) async fn start<P: Described + Send + 'static, S: DiskStateMachine>(
+        config: Config,
+        machine: Arc<MachineLock<S>>,
+    ) -> Result<Threads, Error> {
+        let shared = Arc::new(Shared::new(config, Application::of::<S>())?);
+        let theirs = shared.clone();
+        let thread = thread::Builder::new().name(format!("synod-{}", shared.config.id));
+        thread.spawn(move || theirs.end(guarded(|| run::<P, S>(&theirs, machine)))).map_err(Error::start)?;
+        let threads = Threads { shared };
+        match threads.shared.replayed().await {
+            Err(Error::Stopped(why)) => Err(Error::Start(why)),
+            replayed => replayed.map(|()| threads),
+        }
+    }
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        self.shared.engine.stop();
+        let began = Instant::now();
+        while self.shared.stop_reason().is_none() && began.elapsed() < DROP_WAIT_MAX {
+            thread::sleep(PAUSE);
+        }
+    }
+}
+
+/// Returns when all threads have ended, and the files are closed.
+fn run<P: Described + Send + 'static, S: DiskStateMachine>(
+    shared: &Arc<Shared>,
+    machine: Arc<MachineLock<S>>,
+) -> Result<(), BoxError> {
+    let applier = Applier::new(machine)?;
+    let position = applier.position();
+    let starting = Arc::new(Mutex::new(Some(applier)));
+    let host = RealHost { shared: shared.clone(), starting: starting.clone() };
+    let replicated = Replicated::new(shared.state.clone(), Arc::new(host), shared.application.storage);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    shared.runtime.get_or_init(|| runtime.handle().clone());
+    let event_loop =
+        runtime.block_on(start::open::<P>(shared, replicated, position)).map_err(|error| match error {
+            Error::Start(why) => why,
+            other => other.to_string(),
+        })?;
+
+    let (applier, theirs) = (starting.lock().take().expect("it is taken once"), shared.clone());
+    let applying = thread::Builder::new().name(format!("apply-{}", shared.config.id)).spawn(move || {
+        let outcome = guarded(|| apply(applier, &theirs));
+        theirs.state.jobs.close();
+        theirs.engine.stop();
+        outcome
+    })?;
+    // As a task, so that it takes turns with the connections.
+    let ended = runtime.block_on(runtime.spawn(event_loop));
+    shared.close();
+    drop(runtime);
+    applying.join().map_err(panic_text)??;
+    match ended? {
+        Err(engine::Error::Stop(Stop::Excluded(why))) => Err(start::with_remedy(why).into()),
+        ended => Ok(ended?),
+    }
+}
+
+fn apply<S: DiskStateMachine>(mut applier: Applier<S>, shared: &Shared) -> Result<(), BoxError> {
+    let jobs = &shared.state.jobs;
+    while jobs.wait() {
+        let began = Instant::now();
+        applier.step(jobs)?;
+        let has_waiting_reader = shared.has_waiting_reader.swap(false, Relaxed);
+        shared.notify();
+        if has_waiting_reader && began.elapsed() > SLOW_BATCH {
+            thread::sleep(PAUSE);
+        }
+    }
+    Ok(())
+}
+
+fn guarded(work: impl FnOnce() -> Result<(), BoxError>) -> Result<(), String> {
+    catch_unwind(AssertUnwindSafe(work)).map_err(panic_text)?.map_err(|error| error.to_string())
+}
+
+fn panic_text(panic: Box<dyn Any + Send>) -> String {
+    format!("it has panicked: {}", panic_message(&*panic))
+}

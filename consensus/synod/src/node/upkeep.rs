@@ -1,0 +1,128 @@
+//! Snapshots on request, backups, and the comparison of the nodes' states.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use tokio::sync::oneshot;
+
+use super::handle::Node;
+use crate::running::outbox::Proposal;
+use crate::state::jobs::{Job, Purpose};
+use crate::state::payload::Header;
+use crate::state::replies::Replies;
+use crate::{DiskStateMachine, Error, backup};
+
+/// The result of [`Node::compare_states`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// The digest of each node that has answered.
+    pub digests: BTreeMap<u64, u32>,
+    /// The other members, each with the reason.
+    pub missing: BTreeMap<u64, String>,
+}
+
+impl Comparison {
+    /// Whether two nodes have different states. Check [`missing`](Self::missing), too.
+    #[must_use]
+    pub fn differs(&self) -> bool {
+        self.digests.values().min() != self.digests.values().max()
+    }
+}
+
+impl<S: DiskStateMachine> Node<S> {
+    /// Takes a snapshot on this node, which replaces the log of all commands that were acknowledged before. Returns its
+    /// index.
+    ///
+    /// # Errors
+    /// [`Error::Snapshot`] if it cannot be written or restored; otherwise as [`Node::read`].
+    pub async fn snapshot(&self) -> Result<u64, Error> {
+        let shared = self.shared();
+        shared.barrier().await?;
+        let failures = shared.state.snapshots.lock().resume();
+        let index = shared.engine.take_snapshot().await;
+        let index = shared.checked(index).await?;
+        let outcome = || {
+            let (saved, attempts) = (shared.engine.status().snapshot, shared.state.snapshots.lock());
+            let failure =
+                || (attempts.failures > failures).then(|| Err(Error::Snapshot(attempts.last_error.clone())));
+            (saved >= index).then_some(Ok(saved)).or_else(failure)
+        };
+        shared.while_running(outcome).await?
+    }
+
+    /// Writes the state and the client sessions to a file for [`restore_from`](crate::Config::restore_from), with all
+    /// commands that were acknowledged before. It replaces an earlier file only when it is complete and synced.
+    ///
+    /// # Errors
+    /// [`Error::Snapshot`] if it cannot be written; otherwise as [`Node::read`].
+    pub async fn backup(&self, path: impl Into<PathBuf>) -> Result<(), Error> {
+        self.shared().barrier().await?;
+        self.backup_stale(path).await
+    }
+
+    /// As [`Node::backup`], with what this node has applied. It needs no quorum.
+    ///
+    /// # Errors
+    /// [`Error::Snapshot`] if it cannot be written, or this node is being repaired.
+    pub async fn backup_stale(&self, path: impl Into<PathBuf>) -> Result<(), Error> {
+        let (shared, path) = (self.shared(), path.into());
+        let failed = {
+            let shown = path.display().to_string();
+            move |why: String| Error::Snapshot(format!("cannot write the backup {shown}: {why}"))
+        };
+        if shared.engine.status().is_repairing {
+            return Err(failed("this node's files are damaged".to_owned()));
+        }
+        let ((sender, captured), state) = (oneshot::channel(), shared.state.clone());
+        let job = Job::Capture(Purpose::Copy, Box::new(|capture| drop(sender.send(capture))));
+        shared.engine.between_batches(move || state.jobs.push(job));
+        let capture = shared.or_stopped(captured.await.ok()).await?.map_err(&failed)?;
+        let state = shared.state.clone();
+        let written =
+            shared.runtime().spawn_blocking(move || backup::write(&path, capture, &state.jobs)).await;
+        written.unwrap_or_else(|error| Err(error.into())).map_err(|error| failed(error.to_string()))
+    }
+
+    /// Has every node compute a digest of its whole state at one position of the log. Different digests show a state
+    /// machine that is not deterministic, or damaged files.
+    ///
+    /// The digest covers the bytes of a snapshot, in which [`encode`](crate::encode) sorts hash maps and hash sets. So
+    /// versions with different snapshots differ, too.
+    ///
+    /// # Errors
+    /// As [`Node::propose`].
+    pub async fn compare_states(&self) -> Result<Comparison, Error> {
+        let shared = self.shared();
+        shared.barrier().await?;
+        let (number, mut answers) = shared.begin_comparison();
+        let (replies, began) = (Replies::new(), Instant::now());
+        let mut ticket = replies.ticket(0);
+        shared.submit(Proposal::new(Header::Compare(number).with(&[]), replies));
+        shared.or_stopped(std::future::poll_fn(|context| ticket.poll::<()>(context)).await).await??;
+
+        let missing =
+            shared.engine.members().all().map(|id| (id.0, "it has not answered".to_owned())).collect();
+        let mut found = Comparison { digests: BTreeMap::new(), missing };
+        let (own, timeout) = (shared.config.id, shared.request_timeout);
+        // On the node's runtime, because the caller's may have no timers.
+        let collecting = shared.runtime().spawn(async move {
+            let mut patience = std::time::Duration::MAX;
+            for _ in 0..found.missing.len() {
+                let Ok(Some((id, digest))) = tokio::time::timeout(patience, answers.recv()).await else {
+                    break;
+                };
+                if id == own {
+                    patience = timeout + began.elapsed() * 2;
+                }
+                match digest {
+                    Ok(digest) => found.digests.extend(found.missing.remove(&id).map(|_| (id, digest))),
+                    Err(why) => _ = found.missing.insert(id, why),
+                }
+            }
+            found
+        });
+        shared.or_stopped(collecting.await.ok()).await
+    }
+}

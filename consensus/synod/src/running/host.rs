@@ -1,0 +1,91 @@
+//! The threads and files that the replicated state has on a real node.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use crc32c::Crc32cWriter;
+use parking_lot::Mutex;
+use synod_core::{Index, NodeId, SnapshotRef, SnapshotSource};
+
+use super::long_file::{create_private, free_in_steps, write_long};
+use super::message::Message;
+use super::shared::Shared;
+use crate::DiskStateMachine;
+use crate::engine::entropy;
+use crate::state::applier::Applier;
+use crate::state::jobs::{Capture, Job, Purpose, Restore};
+use crate::state::replicated::{Filler, StateHost};
+
+pub(crate) struct RealHost<S> {
+    pub(crate) shared: Arc<Shared>,
+    /// The applier, until its thread takes it.
+    pub(crate) starting: Arc<Mutex<Option<Applier<S>>>>,
+}
+
+impl<S: DiskStateMachine> StateHost for RealHost<S> {
+    fn restore(&self, restore: Restore) -> io::Result<()> {
+        match &mut *self.starting.lock() {
+            Some(applier) => applier.restore(restore)?,
+            None => self.shared.state.jobs.push(Job::Restore(Box::new(restore))),
+        }
+        Ok(())
+    }
+
+    fn spool(&self, at: Index, fill: Filler<'_>) -> io::Result<SnapshotRef> {
+        // After a crash, the log deletes a file with such a name.
+        let path = self.shared.config.data_dir.join(format!("snapshot-for-peer-{:x}.tmp", entropy()));
+        let spool = Spool(create_private(&path)?);
+        fs::remove_file(path)?;
+        write_long(&spool.0, &self.shared.state.jobs, fill)?;
+        Ok(SnapshotRef { at, bytes: spool.0.metadata()?.len(), source: Arc::new(spool) })
+    }
+
+    fn compare(&self, asker: NodeId, number: u64) {
+        // Nobody waits for those in this node's old log.
+        if self.shared.replay.get().is_none() {
+            return;
+        }
+        let (shared, runtime) = (self.shared.clone(), self.shared.runtime().clone());
+        let answer = move |capture| async move {
+            let digest = tokio::task::spawn_blocking(|| digest(capture)).await;
+            let digest = digest.unwrap_or_else(|panic| Err(panic.to_string()));
+            match asker.0 == shared.config.id {
+                true => shared.on_digest(asker, number, digest),
+                false => shared.engine.send(asker, Message::Digest(number, digest).to_bytes()),
+            }
+        };
+        let then = move |capture| drop(runtime.spawn(answer(capture)));
+        self.shared.state.jobs.push(Job::Capture(Purpose::Comparison, Box::new(then)));
+    }
+}
+
+fn digest(capture: Result<Capture, String>) -> Result<u32, String> {
+    let mut sum = Crc32cWriter::new(io::sink());
+    capture?
+        .view
+        .expect("a comparison has a view")
+        .write_comparable(&mut sum)
+        .map_err(|error| error.to_string())?;
+    Ok(sum.crc32c())
+}
+
+/// A file without a name.
+struct Spool(File);
+
+impl SnapshotSource for Spool {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(buffer, offset)
+    }
+}
+
+impl Drop for Spool {
+    fn drop(&mut self) {
+        // Otherwise it is freed here, at once.
+        let _ = self
+            .0
+            .try_clone()
+            .and_then(|file| std::thread::Builder::new().spawn(move || free_in_steps(&file)));
+    }
+}

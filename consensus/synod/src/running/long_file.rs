@@ -1,0 +1,48 @@
+//! Writes a copy of a large state without delaying the log's syncs.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use crate::state::jobs::Jobs;
+use crate::state::replicated::Filler;
+
+/// The bytes between two syncs. Other syncs on the same disk wait for unsynced data.
+const STEP_BYTES: usize = 1 << 20;
+
+pub(crate) fn create_private(path: &Path) -> io::Result<File> {
+    File::options().read(true).write(true).create_new(true).mode(0o600).open(path)
+}
+
+/// Fails as soon as the node stops.
+pub(crate) fn write_long(file: &File, jobs: &Jobs, fill: Filler<'_>) -> io::Result<()> {
+    let mut out = BufWriter::with_capacity(STEP_BYTES, Steps { file, jobs });
+    fill(&mut out)?;
+    out.flush()
+}
+
+struct Steps<'a> {
+    file: &'a File,
+    jobs: &'a Jobs,
+}
+
+impl Write for Steps<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.jobs.progress().is_closed {
+            return Err(io::Error::other("the node stops"));
+        }
+        let written = self.file.write(&bytes[..bytes.len().min(STEP_BYTES)])?;
+        self.file.sync_data().map(|()| written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Frees the space of a file without a name: at once, that would stall the disk.
+pub(crate) fn free_in_steps(file: &File) -> io::Result<()> {
+    let step = 2 * STEP_BYTES as u64;
+    (0..file.metadata()?.len() / step).rev().try_for_each(|steps| file.set_len(steps * step))
+}

@@ -1,0 +1,22 @@
+//! Messages between library nodes, beside the protocol's. Any of them may be lost, and nodes of 0.2 ignore them.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// In the postcard format: new variants go at the end.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Message<'a> {
+    /// The sender's state machine is far behind its log.
+    Congested,
+    /// Asks whether the receiver could read this payload.
+    Preview(u64, &'a [u8]),
+    Previewed(u64, Result<(), String>),
+    /// The sender's answer in the comparison with this number.
+    Digest(u64, Result<u32, String>),
+}
+
+impl Message<'_> {
+    pub(super) fn to_bytes(&self) -> Bytes {
+        postcard::to_stdvec(self).expect("a message can be encoded").into()
+    }
+}

@@ -1,0 +1,10 @@
+//! What a real node adds around the [state](crate::state): queues for its callers, messages to its peers, and files.
+
+pub(crate) mod application;
+pub(crate) mod host;
+pub(crate) mod long_file;
+mod message;
+pub(crate) mod outbox;
+mod previews;
+pub(crate) mod service;
+pub(crate) mod shared;

@@ -1,0 +1,95 @@
+//! Collects the callers' commands into groups, until the protocol's thread takes them.
+
+use bytes::Bytes;
+use synod_core::Time;
+
+use crate::engine::PAYLOAD_BYTES_MAX;
+use crate::state::payload::{Commands, GroupBuilder};
+use crate::state::replies::{Replies, Ticket};
+use crate::{Error, RequestId};
+
+/// Commands in one group of a library node; their replies arrive together.
+const GROUP_COMMANDS_MAX: u32 = 256;
+/// Bytes of such a group; a larger command is a group of its own.
+const GROUP_BYTES_MAX: usize = 64 << 10;
+/// The memory of commands that a library node holds back; further ones fail with `Busy`.
+const WAITING_BYTES_MAX: usize = 64 << 20;
+
+/// A payload, and who waits for it.
+pub(crate) struct Proposal {
+    pub(super) payload: Bytes,
+    pub(super) replies: Replies,
+    pub(super) count: usize,
+    pub(super) load: usize,
+    /// When it fails, if it is still held back.
+    pub(super) deadline: Time,
+}
+
+impl Proposal {
+    pub(crate) fn new(payload: Bytes, replies: Replies) -> Proposal {
+        let (count, load) =
+            Commands::of(&payload).map_or((0, 0), |commands| (commands.count, commands.load()));
+        Proposal { payload, replies, count, load, deadline: Time::ZERO }
+    }
+
+    /// Makes each command a proposal of its own, or fails it.
+    pub(super) fn split(
+        self,
+        payload: impl Fn(u64, Option<RequestId>, &[u8]) -> Result<Bytes, Error>,
+    ) -> Vec<Proposal> {
+        let commands = Commands::of(&self.payload).expect("only commands are split");
+        let mut singles = Vec::new();
+        for ((id, command), replies) in commands.iter().zip(self.replies.split(self.count)) {
+            match payload(commands.level, id, command) {
+                Ok(payload) => {
+                    singles.push(Proposal { deadline: self.deadline, ..Proposal::new(payload, replies) })
+                }
+                Err(error) => replies.fail(error),
+            }
+        }
+        singles
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Outbox {
+    pub(super) groups: Vec<(GroupBuilder, Replies)>,
+    /// The memory of these groups, and of those that the protocol's thread holds back.
+    pub(super) load: usize,
+    pub(super) is_closed: bool,
+}
+
+impl Outbox {
+    pub(super) fn push(
+        &mut self,
+        level: u64,
+        id: Option<RequestId>,
+        command: &[u8],
+    ) -> Result<Ticket, Error> {
+        let bytes = command.len();
+        if bytes > PAYLOAD_BYTES_MAX {
+            return Err(Error::Refused(format!(
+                "the command has {bytes} bytes; at most {PAYLOAD_BYTES_MAX} are allowed"
+            )));
+        }
+        if self.is_closed {
+            return Ok(Replies::new().ticket(0));
+        }
+        if self.load > WAITING_BYTES_MAX {
+            return Err(Error::Busy);
+        }
+        let fits = |group: &GroupBuilder| {
+            group.level == level
+                && group.count < GROUP_COMMANDS_MAX
+                && group.body.len() + bytes <= GROUP_BYTES_MAX
+        };
+        if !self.groups.last().is_some_and(|(group, _)| fits(group)) {
+            self.groups
+                .push((GroupBuilder { level, count: 0, body: Vec::with_capacity(512) }, Replies::new()));
+        }
+        let (group, replies) = self.groups.last_mut().expect("it was just added");
+        group.push(id, command);
+        self.load += bytes;
+        Ok(replies.ticket(group.count as usize - 1))
+    }
+}

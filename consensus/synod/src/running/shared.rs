@@ -1,0 +1,185 @@
+//! What a node's threads and handles share, and how the handles wait for a change of it.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use synod_core::NodeId;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, mpsc};
+
+use super::application::Application;
+use super::outbox::{Outbox, Proposal};
+use crate::engine::{Engine, Failure, entropy};
+use crate::state::payload::GroupBuilder;
+use crate::state::replicated::SharedState;
+use crate::state::replies::{Replies, Ticket};
+use crate::{Config, Error, RequestId};
+
+/// A node, and the digest of its state.
+type Digest = (u64, Result<u32, String>);
+
+pub(crate) struct Shared {
+    pub(crate) config: Config,
+    pub(crate) request_timeout: Duration,
+    pub(crate) application: Application,
+    pub(crate) engine: Engine<Proposal>,
+    pub(crate) runtime: OnceLock<Handle>,
+    pub(crate) state: Arc<SharedState>,
+    /// The number of jobs that come from this node's own log.
+    pub(super) replay: OnceLock<u64>,
+    pub(crate) has_waiting_reader: AtomicBool,
+    /// The commands of this node's callers.
+    pub(crate) committed: AtomicU64,
+    pub(crate) failed: AtomicU64,
+    outbox: Mutex<Outbox>,
+    comparisons: Mutex<BTreeMap<u64, mpsc::UnboundedSender<Digest>>>,
+    /// Set once all threads have ended; an error is the reason of a failure.
+    ended: OnceLock<Result<(), String>>,
+    changed: Notify,
+}
+
+impl Shared {
+    pub(crate) fn new(config: Config, application: Application) -> Result<Shared, Error> {
+        Ok(Shared {
+            request_timeout: config.settings()?.request_timeout,
+            config,
+            application,
+            engine: Engine::new(),
+            runtime: OnceLock::new(),
+            state: Arc::default(),
+            replay: OnceLock::new(),
+            has_waiting_reader: AtomicBool::new(false),
+            committed: AtomicU64::new(0),
+            failed: AtomicU64::new(0),
+            outbox: Mutex::default(),
+            comparisons: Mutex::default(),
+            ended: OnceLock::new(),
+            changed: Notify::new(),
+        })
+    }
+
+    pub(crate) fn runtime(&self) -> &Handle {
+        self.runtime.get().expect("the node has started")
+    }
+
+    pub(crate) fn propose(&self, level: u64, id: Option<RequestId>, command: &[u8]) -> Result<Ticket, Error> {
+        let mut outbox = self.outbox.lock();
+        let is_first = outbox.groups.is_empty();
+        let ticket = outbox.push(level, id, command);
+        drop(outbox);
+        if is_first {
+            self.engine.wake();
+        }
+        ticket.inspect_err(|_| _ = self.failed.fetch_add(1, Relaxed))
+    }
+
+    /// `held_load` is that of earlier groups which still wait.
+    pub(super) fn take_groups(&self, held_load: usize) -> Vec<(GroupBuilder, Replies)> {
+        let mut outbox = self.outbox.lock();
+        outbox.load = held_load + outbox.groups.iter().map(|(group, _)| group.body.len()).sum::<usize>();
+        std::mem::take(&mut outbox.groups)
+    }
+
+    pub(crate) fn submit(&self, proposal: Proposal) {
+        // A stopped engine returns it, and dropping it tells its callers.
+        let _ = self.engine.propose(proposal.payload.clone(), proposal);
+    }
+
+    /// Returns its number, and the answers to it.
+    pub(crate) fn begin_comparison(&self) -> (u64, mpsc::UnboundedReceiver<Digest>) {
+        let (number, (sender, answers)) = (entropy(), mpsc::unbounded_channel());
+        let mut comparisons = self.comparisons.lock();
+        comparisons.retain(|_, sender| !sender.is_closed());
+        comparisons.insert(number, sender);
+        (number, answers)
+    }
+
+    pub(super) fn on_digest(&self, from: NodeId, number: u64, digest: Result<u32, String>) {
+        // The caller may have stopped waiting.
+        let _ = self.comparisons.lock().get(&number).map(|sender| sender.send((from.0, digest)));
+    }
+
+    pub(crate) fn notify(&self) {
+        self.changed.notify_waiters();
+    }
+
+    /// Calls `look` after each turn of the event loop and each job, until it returns something.
+    pub(crate) async fn until<T>(&self, mut look: impl FnMut() -> Option<T>) -> T {
+        loop {
+            let changed = self.changed.notified();
+            if let Some(found) = look() {
+                return found;
+            }
+            changed.await;
+        }
+    }
+
+    /// As [`Shared::until`], and fails if the node stops first.
+    pub(crate) async fn while_running<T>(&self, mut look: impl FnMut() -> Option<T>) -> Result<T, Error> {
+        self.until(|| look().map(Ok).or_else(|| self.stop_reason().map(|why| Err(Error::Stopped(why))))).await
+    }
+
+    pub(crate) async fn jobs_done(&self, count: u64) -> Result<(), Error> {
+        self.while_running(|| (self.state.jobs.progress().done >= count).then_some(())).await
+    }
+
+    pub(crate) async fn replayed(&self) -> Result<(), Error> {
+        self.jobs_done(self.while_running(|| self.replay.get().copied()).await?).await
+    }
+
+    /// Waits until the state machine has every command that any node has acknowledged before.
+    pub(crate) async fn barrier(&self) -> Result<(), Error> {
+        self.checked(self.engine.barrier().await).await?;
+        self.jobs_done(self.state.jobs.progress().pushed).await
+    }
+
+    pub(crate) async fn checked<T>(&self, outcome: Result<T, Failure>) -> Result<T, Error> {
+        match outcome.map_err(Error::of) {
+            Err(Some(error)) => Err(error),
+            outcome => self.or_stopped(outcome.ok()).await,
+        }
+    }
+
+    /// For a value that is missing only if the node stops.
+    pub(crate) async fn or_stopped<T>(&self, value: Option<T>) -> Result<T, Error> {
+        match value {
+            Some(value) => Ok(value),
+            None => Err(self.stop_error().await),
+        }
+    }
+
+    pub(crate) async fn stop_error(&self) -> Error {
+        Error::Stopped(self.until(|| self.stop_reason()).await)
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.state.jobs.progress().is_closed
+    }
+
+    pub(crate) fn stop_reason(&self) -> Option<String> {
+        self.ended.get().map(|ended| ended.clone().err().unwrap_or("it was shut down".to_owned()))
+    }
+
+    pub(crate) async fn ended(&self) -> Result<(), String> {
+        self.until(|| self.ended.get().cloned()).await
+    }
+
+    /// Drops everything that waits.
+    pub(crate) fn close(&self) {
+        self.state.jobs.close();
+        self.outbox.lock().is_closed = true;
+        self.take_groups(0);
+        self.notify();
+    }
+
+    pub(crate) fn end(&self, outcome: Result<(), String>) {
+        if let Err(why) = &outcome {
+            tracing::error!(id = self.config.id, why, "the node has stopped");
+        }
+        self.ended.get_or_init(|| outcome);
+        self.close();
+    }
+}

@@ -1,0 +1,162 @@
+//! One version of the application, without its types. So a run can mix two versions, and the simulator is compiled once.
+
+use std::any::{Any, type_name};
+use std::fmt::Debug;
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use synod_core::Rng;
+use tempfile::TempDir;
+
+use super::difference::shorten;
+use super::files::Image;
+use super::probe::Probe;
+use crate::disk_machine::Storage;
+use crate::encoding::Format;
+use crate::state::applier::Applier;
+use crate::state::jobs::{Jobs, Restore};
+use crate::state::machine_lock::MachineLock;
+use crate::state::replies::Ticket;
+use crate::{BoxError, DiskStateMachine, Error, Position};
+
+/// A state or a reply.
+pub(super) type Value = Rc<dyn Comparable>;
+
+pub(super) trait Comparable: Any + Debug {
+    fn equals(&self, other: &dyn Any) -> bool;
+}
+
+impl<T: PartialEq + Debug + 'static> Comparable for T {
+    fn equals(&self, other: &dyn Any) -> bool {
+        other.downcast_ref() == Some(self)
+    }
+}
+
+impl PartialEq for dyn Comparable {
+    fn eq(&self, other: &Self) -> bool {
+        self.equals(other)
+    }
+}
+
+/// Returns a command, and its feature level.
+pub(super) type Generator = Box<dyn FnMut(&mut Rng) -> (Vec<u8>, u64)>;
+
+type Opener = Box<dyn Fn(&Image) -> Result<Box<dyn Instance>, BoxError>>;
+
+pub(super) struct Program {
+    pub(super) level: u64,
+    pub(super) storage: Storage,
+    /// Opens a state machine on a copy of these files.
+    pub(super) open: Opener,
+    pub(super) commands: Box<dyn Fn() -> Generator>,
+    pub(super) describe: fn(&[u8]) -> Result<String, BoxError>,
+    /// The result of an applied command, with the reply also in its encoded form.
+    pub(super) result: fn(&mut Ticket) -> Result<(Value, Vec<u8>), Error>,
+    pub(super) decode_reply: fn(&[u8]) -> Result<Value, BoxError>,
+}
+
+impl Program {
+    pub(super) fn new<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>>(
+        open: impl Fn(&Path) -> Result<S, BoxError> + 'static,
+        command: impl FnMut(&mut Rng) -> S::Command + Clone + 'static,
+    ) -> Program {
+        let generate = move |mut command: Box<dyn FnMut(&mut Rng) -> S::Command>| -> Generator {
+            Box::new(move |rng| {
+                let command = command(rng);
+                let bytes = Format::Named.append(&command, Vec::new());
+                let bytes =
+                    bytes.and_then(|bytes| Format::Named.command::<S::Command>(&bytes).map(|_| bytes));
+                (
+                    bytes.unwrap_or_else(|error| panic!("cannot encode {command:?}: {error}")),
+                    S::feature_level(&command),
+                )
+            })
+        };
+        Program {
+            level: S::FEATURE_LEVEL,
+            storage: Storage::of::<S>(),
+            open: Box::new(move |image| {
+                let directory = (!S::IS_IN_MEMORY).then(|| image.unpack()).transpose()?;
+                let machine = open(directory.as_ref().map_or(Path::new(""), TempDir::path))?;
+                let machine = Arc::new(MachineLock::new(Probe { machine, syncs: 0 }));
+                Ok(Box::new(Opened {
+                    applier: Applier::new(machine.clone()).map_err(renamed::<S>)?,
+                    machine,
+                    directory,
+                }))
+            }),
+            commands: Box::new(move || generate(Box::new(command.clone()))),
+            describe: |bytes| Ok(shorten(&format!("{:?}", Format::Named.command::<S::Command>(bytes)?))),
+            result: |ticket| match ticket.poll::<S::Reply>(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(Some(result)) => result.map(|reply| {
+                    let bytes = Format::Named.encode(&reply).unwrap_or_default();
+                    (Rc::new(reply) as Value, bytes)
+                }),
+                _ => Err(Error::Timeout),
+            },
+            decode_reply: |bytes| Ok(Rc::new(crate::decode::<S::Reply>(bytes)?)),
+        }
+    }
+}
+
+/// An open state machine with its applier.
+pub(super) trait Instance: Send {
+    fn run(&mut self, jobs: &Jobs) -> Result<(), BoxError>;
+    fn restore(&mut self, restore: Restore) -> io::Result<()>;
+    fn position(&self) -> Position;
+    fn directory(&self) -> Option<&Path>;
+    fn syncs(&self) -> u64;
+    /// Shows the application's own type.
+    fn inspect(&self, look: &mut dyn FnMut(&dyn Any));
+    fn snapshot(&self) -> Result<Vec<u8>, BoxError>;
+    fn install(&self, position: Position, snapshot: &[u8]) -> Result<(), BoxError>;
+}
+
+struct Opened<S> {
+    applier: Applier<Probe<S>>,
+    machine: Arc<MachineLock<Probe<S>>>,
+    directory: Option<TempDir>,
+}
+
+fn renamed<S>(error: impl ToString) -> BoxError {
+    error.to_string().replace(type_name::<Probe<S>>(), type_name::<S>()).into()
+}
+
+impl<S: DiskStateMachine<Command: Debug>> Instance for Opened<S> {
+    fn run(&mut self, jobs: &Jobs) -> Result<(), BoxError> {
+        while self.applier.step(jobs).map_err(renamed::<S>)? {}
+        Ok(())
+    }
+
+    fn restore(&mut self, restore: Restore) -> io::Result<()> {
+        self.applier.restore(restore).map_err(|error| io::Error::new(error.kind(), renamed::<S>(error)))
+    }
+
+    fn position(&self) -> Position {
+        self.applier.position()
+    }
+
+    fn directory(&self) -> Option<&Path> {
+        self.directory.as_ref().map(TempDir::path)
+    }
+
+    fn syncs(&self) -> u64 {
+        self.machine.read(|probe| probe.syncs)
+    }
+
+    fn inspect(&self, look: &mut dyn FnMut(&dyn Any)) {
+        self.machine.read(|probe| look(&probe.machine));
+    }
+
+    fn snapshot(&self) -> Result<Vec<u8>, BoxError> {
+        let mut bytes = Vec::new();
+        self.machine.write(Probe::state_view)?.write_to(&mut bytes).map(|()| bytes)
+    }
+
+    fn install(&self, position: Position, mut snapshot: &[u8]) -> Result<(), BoxError> {
+        self.machine.write(|probe| probe.install_snapshot(position, &mut snapshot))
+    }
+}

@@ -1,0 +1,359 @@
+//! The state of a simulated node: the production code, with its applier on the same thread, and compared with the
+//! [reference](super::reference) after every change.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use synod_core::{Audience, Command, Index, Machine, NodeId, Rng, SnapshotRef, Tuning};
+use synod_node::Application;
+use synod_sim::machine::Auditable;
+use synod_sim::subject::Start;
+
+use super::difference::shorten;
+use super::files::{self, Image};
+use super::libc_hooks;
+use super::program::{Instance, Program};
+use super::reference::{Reference, Results};
+use super::report::FailureKind;
+use super::setup::Setup;
+use crate::disk_machine::Storage;
+use crate::state::jobs::Restore;
+use crate::state::payload::Commands;
+use crate::state::replicated::{Filler, PendingSnapshot, Receipt, Replicated, SharedState, StateHost};
+use crate::state::replies::{Replies, Ticket};
+use crate::state::version::Version;
+use crate::{Error, Position};
+
+/// By how much a node's system clock may be wrong: up to 30 of one of these units.
+const CLOCK_UNITS: [(i64, &str); 5] =
+    [(1, "s"), (60, "min"), (3600, "h"), (86_400, "days"), (31_536_000, "years")];
+
+/// The share of batches during which a crash is tried.
+const CRASH_SHARE: f64 = 0.05;
+
+/// What the nodes of a run share, and what each leaves for its next start.
+pub(super) struct Run {
+    pub(super) setup: Setup,
+    pub(super) reference: RefCell<Reference>,
+    pub(super) stopped: RefCell<BTreeMap<NodeId, StoppedProcess>>,
+    /// The most members that a node has known to have published their versions.
+    pub(super) published: RefCell<usize>,
+}
+
+pub(super) struct StoppedProcess {
+    files: Image,
+    is_older: bool,
+}
+
+/// The answer to a request.
+#[derive(Clone)]
+pub(super) struct Response {
+    /// The number of proposals in the state that gave it.
+    pub(super) count: u64,
+    /// Empty for a read, and for a command of the node itself.
+    results: Results,
+}
+
+impl fmt::Debug for Response {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.results.last() {
+            Some(Ok(reply)) => f.write_str(&shorten(&format!("{reply:?}"))),
+            Some(Err(error)) => write!(f, "{error}"),
+            None => write!(f, "the state after proposal {}", self.count),
+        }
+    }
+}
+
+struct SimulatedHost(Mutex<Box<dyn Instance>>);
+
+impl StateHost for SimulatedHost {
+    fn restore(&self, restore: Restore) -> io::Result<()> {
+        self.0.lock().restore(restore)
+    }
+
+    fn spool(&self, at: Index, fill: Filler<'_>) -> io::Result<SnapshotRef> {
+        let mut bytes = Vec::new();
+        fill(&mut bytes).map(|()| SnapshotRef::in_memory(at, bytes.into()))
+    }
+}
+
+/// A proposal that waits for the applier.
+struct Queued {
+    position: Position,
+    payload: Bytes,
+    tickets: Vec<Ticket>,
+}
+
+/// One run of the application on one node.
+struct Process {
+    node: NodeId,
+    /// How reports name it.
+    name: String,
+    run: Rc<Run>,
+    program: Rc<Program>,
+    is_older: bool,
+    shared: Arc<SharedState>,
+    host: Arc<SimulatedHost>,
+    rng: Rng,
+    clock_offset: i64,
+    queued: Vec<Queued>,
+    /// Its files at a moment since their last sync, to which a power failure may return them.
+    unsynced: Option<Image>,
+}
+
+impl Process {
+    fn start(run: Rc<Run>, Start { node, seed, .. }: Start) -> Process {
+        let (mut rng, last) = (Rng::new(seed), run.stopped.borrow_mut().remove(&node));
+        let stays_older = last.as_ref().map_or(0.6, |last| if last.is_older { 0.3 } else { 0.0 });
+        let older = run.setup.older.clone().filter(|_| rng.chance(stays_older));
+        let (is_older, program) = (older.is_some(), older.unwrap_or(run.setup.present.clone()));
+        let ((seconds, unit), count) = (CLOCK_UNITS[rng.below(5) as usize], rng.below(41) as i64 - 10);
+        let version = if is_older { "older version, " } else { "" };
+        let restart = if last.is_some() { " after a restart" } else { "" };
+        let name = format!("{node:?}{restart} ({version}system clock {count:+} {unit})");
+        let instance = (program.open)(&last.map(|last| last.files).unwrap_or_default());
+        let instance = instance.unwrap_or_else(|error| panic!("{name} cannot open its files: {error}"));
+        let host = Arc::new(SimulatedHost(Mutex::new(instance)));
+        let (shared, queued, clock_offset) = (Arc::default(), Vec::new(), count * seconds);
+        let process = Process {
+            node,
+            name,
+            run,
+            program,
+            is_older,
+            shared,
+            host,
+            rng,
+            clock_offset,
+            queued,
+            unsynced: None,
+        };
+        process.check_state(FailureKind::NotCrashSafe, &**process.host.0.lock());
+        process
+    }
+
+    fn fail(&self, kind: FailureKind, error: impl fmt::Display) {
+        // The seeds without an older version show the other causes.
+        let kind = if self.run.setup.older.is_some() && kind != FailureKind::NotCrashSafe {
+            FailureKind::Upgrade
+        } else {
+            kind
+        };
+        self.run.reference.borrow_mut().fail(kind, format_args!("{}: {error}", self.name));
+    }
+
+    /// Shows a state machine of this version as one of the present version.
+    fn as_present(&self, instance: &dyn Instance, look: impl FnOnce(&mut Reference, &dyn Instance)) {
+        match self.is_older.then(|| self.run.setup.copy_of(instance)).transpose() {
+            Ok(copy) => look(&mut self.run.reference.borrow_mut(), copy.as_deref().unwrap_or(instance)),
+            Err(error) => self.fail(
+                FailureKind::Upgrade,
+                format!("the present version cannot restore its snapshot: {error}"),
+            ),
+        }
+    }
+
+    fn check_state(&self, kind: FailureKind, instance: &dyn Instance) {
+        self.as_present(instance, |reference, present| {
+            reference.check_state(kind, &self.name, instance.position(), present)
+        });
+    }
+
+    /// Runs the application's code. With these odds, also returns its files as a crash meanwhile would leave them.
+    fn enter<R>(&mut self, crash_odds: f64, work: impl FnOnce() -> R) -> (R, Option<Image>) {
+        let (directory, syncs) = {
+            let instance = self.host.0.lock();
+            (instance.directory().map(ToOwned::to_owned), instance.syncs())
+        };
+        let (result, crashed) = match directory.filter(|_| self.rng.chance(crash_odds)) {
+            Some(directory) => {
+                let (result, image) =
+                    files::interrupted(&directory, self.rng.fork(), self.clock_offset, work);
+                self.unsynced = Some(image.clone());
+                (result, Some(image))
+            }
+            None => (libc_hooks::scope(self.clock_offset, None, work), None),
+        };
+        self.unsynced.take_if(|_| self.host.0.lock().syncs() > syncs);
+        (result, crashed)
+    }
+
+    fn check_crashed(&self, files: Option<Image>) {
+        match files.map(|files| (self.program.open)(&files)) {
+            Some(Ok(instance)) => self.check_state(FailureKind::NotCrashSafe, &*instance),
+            Some(Err(error)) => {
+                self.fail(FailureKind::NotCrashSafe, format!("after a crash, its files do not open: {error}"))
+            }
+            None => {}
+        }
+    }
+
+    fn results(&self, tickets: &mut [Ticket]) -> Results {
+        let result = |ticket: &mut Ticket| match (self.program.result)(ticket)? {
+            (_, bytes) if self.is_older => {
+                (self.run.setup.present.decode_reply)(&bytes).map_err(|it| Error::ReplyLost(it.to_string()))
+            }
+            (reply, _) => Ok(reply),
+        };
+        tickets.iter_mut().map(result).collect()
+    }
+
+    /// Does all jobs, and returns the results of the last proposal. A wrong state afterwards is a failure of this kind.
+    fn drain(&mut self, kind: FailureKind) -> Results {
+        let (host, shared, mut results) = (self.host.clone(), self.shared.clone(), Vec::new());
+        let (before, progress) = (host.0.lock().position(), shared.jobs.progress());
+        if progress.done == progress.pushed {
+            return results;
+        }
+        shared.jobs.release(0);
+        let (outcome, crashed) = self.enter(CRASH_SHARE, || host.0.lock().run(&shared.jobs));
+        if let Err(error) = outcome {
+            self.fail(if kind == FailureKind::Divergence { FailureKind::Stopped } else { kind }, error);
+            shared.jobs.close();
+            return results;
+        }
+        let (instance, mut last) = (host.0.lock(), before);
+        for Queued { position, payload, mut tickets } in std::mem::take(&mut self.queued) {
+            // Its files had those already.
+            if position.order() <= before.order() {
+                continue;
+            }
+            results = self.results(&mut tickets);
+            if self.run.reference.borrow().ends_at(std::mem::replace(&mut last, position)) {
+                self.as_present(&**instance, |all, present| {
+                    all.add(&self.name, position, payload, results.clone(), present)
+                });
+            } else {
+                self.run.reference.borrow_mut().check_results(&self.name, position, &results);
+            }
+        }
+        self.check_state(kind, &**instance);
+        self.check_crashed(crashed);
+        results
+    }
+}
+
+/// A killed process does not close its files.
+impl Drop for Process {
+    fn drop(&mut self) {
+        let present = || self.host.0.lock().directory().map(Image::of).unwrap_or_default();
+        let files = self.unsynced.take().filter(|_| self.rng.chance(0.5)).unwrap_or_else(present);
+        self.run.stopped.borrow_mut().insert(self.node, StoppedProcess { files, is_older: self.is_older });
+    }
+}
+
+pub(super) struct CheckedMachine {
+    inner: Replicated,
+    process: RefCell<Process>,
+    count: u64,
+}
+
+impl CheckedMachine {
+    pub(super) fn start(run: Rc<Run>, start: Start) -> CheckedMachine {
+        let process = Process::start(run, start);
+        let inner = Replicated::new(process.shared.clone(), process.host.clone(), process.program.storage);
+        CheckedMachine { inner, process: RefCell::new(process), count: 0 }
+    }
+
+    /// Every state equals the reference's, so its place in the log says all about a read.
+    pub(super) fn read(&self) -> Response {
+        Response { count: self.count, results: Vec::new() }
+    }
+
+    /// Calls the production code, which queues a capture, and does that job.
+    fn capture<R>(&self, queue: impl FnOnce(&Replicated) -> R) -> R {
+        let mut process = self.process.borrow_mut();
+        process.drain(FailureKind::Divergence);
+        let captured = queue(&self.inner);
+        process.drain(FailureKind::SnapshotLosesState);
+        captured
+    }
+}
+
+impl Machine for CheckedMachine {
+    type Reply = Response;
+    type Frozen = PendingSnapshot;
+
+    fn tuning(&mut self) -> Option<&mut dyn Tuning> {
+        self.inner.tuning()
+    }
+
+    fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Response {
+        let process = self.process.get_mut();
+        let results = match self.inner.apply(at, command, audience) {
+            Receipt::Queued => {
+                let (replies, position) = (Replies::new(), self.inner.position());
+                let count = Commands::of(&command.payload).map_or(0, |commands| commands.count);
+                let tickets = (0..count).map(|number| replies.ticket(number)).collect();
+                process.shared.jobs.attach(replies);
+                process.queued.push(Queued { position, payload: command.payload.clone(), tickets });
+                // So that nodes divide the log into different batches.
+                let may_wait = audience == Audience::None && process.program.storage == Storage::Files;
+                let waits =
+                    may_wait && process.run.reference.borrow().has(position) && process.rng.chance(0.6);
+                if waits { Vec::new() } else { process.drain(FailureKind::Divergence) }
+            }
+            Receipt::Refused(error) => vec![Err(error)],
+            Receipt::Done => {
+                let published = process.shared.members.lock().values().filter_map(Version::of).count();
+                process.run.published.replace_with(|most| published.max(*most));
+                Vec::new()
+            }
+            Receipt::Unknown => panic!("{} cannot decode {:?}", process.name, command.id),
+        };
+        Response { count: self.count + 1, results }
+    }
+
+    fn freeze(&self) -> PendingSnapshot {
+        self.capture(Replicated::freeze)
+    }
+
+    fn for_peer(&self, snapshot: &SnapshotRef) -> io::Result<SnapshotRef> {
+        self.capture(|inner| inner.for_peer_job(snapshot))()
+    }
+
+    fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
+        // Read first, so that a disk error is not blamed on the state machine.
+        let source = SnapshotRef::in_memory(source.at, source.read(0, usize::MAX)?);
+        let process = self.process.get_mut();
+        process.drain(FailureKind::Divergence);
+        let (outcome, crashed) = process.enter(1.0, || self.inner.restore(&source));
+        outcome.inspect_err(|error| {
+            let is_lost = error.kind() == io::ErrorKind::NotFound;
+            let kind = if is_lost { FailureKind::NotCrashSafe } else { FailureKind::SnapshotLosesState };
+            process.fail(kind, format!("a snapshot cannot be restored: {error}"));
+        })?;
+        process.check_state(FailureKind::SnapshotLosesState, &**process.host.0.lock());
+        process.check_crashed(crashed);
+        Ok(())
+    }
+}
+
+impl Application for CheckedMachine {
+    type State = Replicated;
+
+    fn with_state<R>(&mut self, work: impl FnOnce(&mut Replicated) -> R) -> R {
+        work(&mut self.inner)
+    }
+}
+
+impl Auditable for CheckedMachine {
+    /// Constant, so that the chain covers the commands alone.
+    fn running_digest(&self) -> u64 {
+        0
+    }
+
+    fn reached(&mut self, count: u64, _: u64) {
+        self.count = count;
+    }
+
+    fn member_name(&self) -> Option<String> {
+        let Process { run, program, .. } = &*self.process.borrow();
+        (run.setup.present.level > 0).then(|| Version { level: program.level, build: 0 }.name())
+    }
+}

@@ -1,0 +1,68 @@
+//! The lock around the application's state machine. Readers share it if the machine is `Sync`, and take turns if not.
+
+use std::cell::Cell;
+use std::iter::FusedIterator;
+use std::marker::PhantomData;
+
+use parking_lot::{Mutex, RwLock};
+
+pub(crate) struct MachineLock<S> {
+    machine: RwLock<S>,
+    /// Held by each reader of a machine that is not `Sync`.
+    readers: Option<Mutex<()>>,
+}
+
+// SAFETY: two threads have a reference to the machine at once only without `readers`, and then it is `Sync`.
+unsafe impl<S: Send> Sync for MachineLock<S> {}
+
+impl<S: 'static> MachineLock<S> {
+    pub(crate) fn new(machine: S) -> Self {
+        MachineLock { machine: RwLock::new(machine), readers: (!is_sync::<S>()).then(Mutex::default) }
+    }
+
+    pub(crate) fn read<R>(&self, query: impl FnOnce(&S) -> R) -> R {
+        let _turn = self.readers.as_ref().map(Mutex::lock);
+        query(&self.machine.read())
+    }
+
+    pub(crate) fn write<R>(&self, change: impl FnOnce(&mut S) -> R) -> R {
+        change(&mut self.machine.write())
+    }
+
+    /// Whether the applier holds the lock, or waits for it.
+    pub(crate) fn has_writer(&self) -> bool {
+        self.machine.is_locked_exclusive()
+    }
+}
+
+/// Whether `S` is `Sync`, which the traits do not require.
+///
+/// `Fuse` may call an iterator again after its end only if that is a `FusedIterator`. So true is always right.
+fn is_sync<S: 'static>() -> bool {
+    struct Probe<'a, S>(&'a Cell<u8>, PhantomData<S>);
+    impl<S> Iterator for Probe<'_, S> {
+        type Item = ();
+
+        fn next(&mut self) -> Option<()> {
+            self.0.update(|calls| calls + 1);
+            None
+        }
+    }
+    impl<S: Sync> FusedIterator for Probe<'_, S> {}
+
+    let calls = Cell::new(0);
+    let mut probe = Probe::<S>(&calls, PhantomData).fuse();
+    probe.next();
+    probe.next();
+    calls.get() == 2
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_sync_machines_are_shared() {
+        assert!(is_sync::<Vec<u8>>() && !is_sync::<Vec<Cell<u8>>>());
+    }
+}

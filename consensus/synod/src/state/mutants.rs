@@ -1,0 +1,29 @@
+//! Planted defects of the applier, which `synod::sim` must find.
+
+synod_core::mutants! {
+    /// After a restart, commands that the state machine's files hold are applied again.
+    AppliesAgain,
+    /// The log is dropped before the state machine has synced its files.
+    DropsLogBeforeSync,
+    /// The requests that the state machine's files hold are not entered into the sessions.
+    SkipsSessions,
+    /// Their replies are not read from those files.
+    ForgetsStoredReplies,
+    /// A command is applied although a member does not know its feature level.
+    IgnoresFeatureLevels,
+}
+
+thread_local! {
+    static ACTIVE: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
+}
+
+impl Mutant {
+    /// Activates a mutant for the simulations on this thread, or none. A real node has threads of its own.
+    pub fn activate(mutant: Option<Mutant>) {
+        ACTIVE.set(mutant);
+    }
+
+    pub(crate) fn is_on(self) -> bool {
+        cfg!(feature = "sim") && ACTIVE.get() == Some(self)
+    }
+}

@@ -1,0 +1,105 @@
+//! The replies to a group of commands, on their way to the futures that wait for them.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use parking_lot::Mutex;
+
+use crate::Error;
+
+/// A result for each command, until its future takes it.
+pub(crate) type Results<R> = Vec<Option<Result<R, Error>>>;
+
+enum Outcome {
+    Waiting(Vec<Waker>),
+    /// Holds [`Results`]. Without their type, the protocol is compiled only once for all state machines.
+    Applied(Box<dyn Any + Send>),
+    Failed(Error),
+    /// Each command has become a group of its own.
+    Split(Vec<Arc<Mutex<Outcome>>>),
+    Stopped,
+}
+
+/// The sending side. Dropping it means that the node has stopped.
+pub(crate) struct Replies(Arc<Mutex<Outcome>>);
+
+impl Replies {
+    pub(crate) fn new() -> Replies {
+        Replies(Arc::new(Mutex::new(Outcome::Waiting(Vec::new()))))
+    }
+
+    /// The future of the command with this number.
+    #[inline]
+    pub(crate) fn ticket(&self, number: usize) -> Ticket {
+        Ticket { outcome: self.0.clone(), number, waker: None }
+    }
+
+    pub(crate) fn is_abandoned(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
+
+    pub(crate) fn send<R: Send + 'static>(self, results: Results<R>) {
+        self.end(Outcome::Applied(Box::new(results)));
+    }
+
+    pub(crate) fn fail(self, error: Error) {
+        self.end(Outcome::Failed(error));
+    }
+
+    pub(crate) fn split(self, count: usize) -> Vec<Replies> {
+        let parts: Vec<_> = (0..count).map(|_| Replies::new()).collect();
+        self.end(Outcome::Split(parts.iter().map(|part| part.0.clone()).collect()));
+        parts
+    }
+
+    fn end(&self, end: Outcome) {
+        let mut outcome = self.0.lock();
+        let Outcome::Waiting(wakers) = &mut *outcome else { return };
+        let wakers = std::mem::take(wakers);
+        *outcome = end;
+        drop(outcome);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Drop for Replies {
+    fn drop(&mut self) {
+        self.end(Outcome::Stopped);
+    }
+}
+
+/// The receiving side of one command.
+pub(crate) struct Ticket {
+    outcome: Arc<Mutex<Outcome>>,
+    number: usize,
+    /// Its place among the wakers.
+    waker: Option<usize>,
+}
+
+impl Ticket {
+    /// `None` if the node has stopped.
+    pub(crate) fn poll<R: 'static>(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<R, Error>>> {
+        let outcome = match &mut *self.outcome.lock() {
+            Outcome::Waiting(wakers) => {
+                match self.waker {
+                    Some(place) => wakers[place].clone_from(context.waker()),
+                    None => {
+                        self.waker = Some(wakers.len());
+                        wakers.push(context.waker().clone());
+                    }
+                }
+                return Poll::Pending;
+            }
+            Outcome::Applied(results) => {
+                let results: &mut Results<R> = results.downcast_mut().expect("a node has one type of reply");
+                return Poll::Ready(results[self.number].take());
+            }
+            Outcome::Failed(error) => return Poll::Ready(Some(Err(error.clone()))),
+            Outcome::Stopped => return Poll::Ready(None),
+            Outcome::Split(parts) => parts[self.number].clone(),
+        };
+        *self = Ticket { outcome, number: 0, waker: None };
+        self.poll(context)
+    }
+}

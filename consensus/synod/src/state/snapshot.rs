@@ -1,0 +1,118 @@
+//! The format of a node's snapshots: a [`Head`] in the postcard format, and then what the application has written.
+//!
+//! Versions 1 and 2 are for clusters with nodes of 0.2. Version 3 has the length of its head after the first line.
+
+use std::io::{self, Read, Write};
+
+use serde::{Deserialize, Serialize};
+use synod_core::SnapshotRef;
+
+use super::payload::Attributes;
+use super::sessions::Sessions;
+use crate::Position;
+
+const MAGIC_1: &[u8] = b"synod-state 1\n";
+const MAGIC_2: &[u8] = b"synod-state 2\n";
+const MAGIC_3: &[u8] = b"synod-state 3\n";
+
+/// The part of the state that the protocol's thread keeps.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct ClusterPart {
+    pub(crate) lineage: Option<Vec<u8>>,
+    pub(crate) members: Vec<(u64, Attributes)>,
+    /// Whether the named format is in use.
+    pub(crate) is_named: bool,
+}
+
+/// The part that the applier keeps.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct AppliedPart {
+    pub(crate) sessions: Sessions,
+    /// The highest feature level of a command so far.
+    pub(crate) level: u64,
+    /// That of the application's state, which may be ahead of the rest of the snapshot.
+    pub(crate) position: Position,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Head {
+    pub(crate) cluster: ClusterPart,
+    pub(crate) applied: AppliedPart,
+    /// False if the application's state is in its own files.
+    pub(crate) has_state: bool,
+}
+
+fn postcard(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(value).expect("a head can be encoded")
+}
+
+impl Head {
+    pub(crate) fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
+        let head = postcard(self);
+        out.write_all(&[MAGIC_3, &(head.len() as u64).to_le_bytes(), &head].concat())
+    }
+
+    /// Writes the newest version that all nodes know.
+    pub(crate) fn write_compatible(&self, out: &mut dyn Write) -> io::Result<()> {
+        let ClusterPart { lineage, members, is_named } = &self.cluster;
+        match lineage {
+            _ if *is_named || !self.has_state => return self.write_to(out),
+            Some(lineage) => out.write_all(&[MAGIC_2, &postcard(lineage)].concat())?,
+            None => out.write_all(MAGIC_1)?,
+        }
+        out.write_all(&postcard(&(members, &self.applied.sessions)))
+    }
+
+    /// Returns the head, and the application's part.
+    pub(crate) fn read(snapshot: &SnapshotRef) -> io::Result<(Head, SnapshotReader)> {
+        let mut reader = SnapshotReader { snapshot: snapshot.clone(), offset: 0, error: None };
+        let mut magic = [0; MAGIC_3.len()];
+        reader.read_exact(&mut magic)?;
+        let mut length = [0xff; 8];
+        match &magic[..] {
+            MAGIC_3 => reader.read_exact(&mut length)?,
+            MAGIC_1 | MAGIC_2 => {}
+            _ => {
+                let why = "it was written by another program, or by a later release of Synod";
+                return Err(io::Error::new(io::ErrorKind::Unsupported, why));
+            }
+        }
+        let bytes =
+            snapshot.read(reader.offset, u64::from_le_bytes(length).try_into().unwrap_or(usize::MAX))?;
+        let (head, rest) = Head::parse(&magic, &bytes, snapshot.at.0)
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        reader.offset += (bytes.len() - rest.len()) as u64;
+        Ok((head, reader))
+    }
+
+    fn parse<'a>(magic: &[u8], bytes: &'a [u8], index: u64) -> postcard::Result<(Head, &'a [u8])> {
+        let (lineage, rest) = match magic {
+            MAGIC_3 => return postcard::take_from_bytes(bytes),
+            MAGIC_2 => postcard::take_from_bytes(bytes).map(|(lineage, rest)| (Some(lineage), rest))?,
+            _ => (None, bytes),
+        };
+        let ((members, sessions), rest) = postcard::take_from_bytes(rest)?;
+        let cluster = ClusterPart { lineage, members, is_named: false };
+        let position = Position { index, part: u64::MAX, digest: 0 };
+        let applied = AppliedPart { sessions, level: 0, position };
+        Ok((Head { cluster, applied, has_state: true }, rest))
+    }
+}
+
+/// Reads a snapshot as a stream.
+pub(crate) struct SnapshotReader {
+    snapshot: SnapshotRef,
+    offset: u64,
+    /// The disk's error, which must not be blamed on the application, or be ignored by it.
+    pub(crate) error: Option<io::Error>,
+}
+
+impl Read for SnapshotReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = (self.snapshot.bytes - self.offset).min(buffer.len() as u64) as usize;
+        let read = self.snapshot.source.read_at(self.offset, &mut buffer[..length]);
+        read.inspect_err(|error| self.error = Some(io::Error::new(error.kind(), error.to_string())))?;
+        self.offset += length as u64;
+        Ok(length)
+    }
+}

@@ -1,0 +1,92 @@
+//! Clusters in one process, with real sockets and files.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use synod::protocol::Described;
+use synod::{Config, DiskStateMachine, Node};
+use tempfile::TempDir;
+
+/// The addresses of four nodes, and a directory for their data.
+pub(crate) struct Site(pub(crate) Vec<String>, pub(crate) TempDir, usize);
+
+impl Site {
+    pub(crate) fn with_founders(founders: usize) -> Site {
+        let ports = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        Site(
+            ports.map(|port| port.local_addr().unwrap().to_string()).into(),
+            tempfile::tempdir().unwrap(),
+            founders,
+        )
+    }
+
+    pub(crate) fn config(&self, id: u64) -> Config {
+        self.config_in(id, &self.1.path().join(id.to_string()))
+    }
+
+    pub(crate) fn config_in(&self, id: u64, directory: &Path) -> Config {
+        let founders = (1..).zip(self.0[..self.2].to_vec());
+        let config = Config::new(id, directory, founders);
+        // Another test may get a port that this one has used.
+        config.cluster_name(self.1.path().to_string_lossy()).request_timeout(Duration::from_secs(30))
+    }
+
+    pub(crate) async fn start_each<P: Described + Send + 'static, S: DiskStateMachine>(
+        &self,
+        change: impl Fn(Config) -> Config,
+        machine: impl Fn(u64) -> S,
+    ) -> Vec<Node<S>> {
+        let starts =
+            (1..=self.2 as u64).map(|id| Node::start_with::<P>(change(self.config(id)), machine(id)));
+        let nodes: Vec<_> = join_all(starts).await.into_iter().map(Result::unwrap).collect();
+        for node in &nodes {
+            until(async || node.read(|_| ()).await.is_ok()).await;
+        }
+        nodes
+    }
+}
+
+pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
+    for _ in 0..1200 {
+        if holds().await {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    panic!("not within a minute");
+}
+
+/// The leader's place among these nodes.
+pub(crate) async fn leader<S: DiskStateMachine>(nodes: &[Node<S>]) -> usize {
+    let mut found = None;
+    until(async || {
+        found = nodes.iter().map(Node::status).position(|status| status.leader == Some(status.id));
+        found.is_some()
+    })
+    .await;
+    found.unwrap()
+}
+
+/// `snapshot` and `restore` as the manual has them.
+macro_rules! usual_snapshot {
+    () => {
+        fn snapshot(&self) -> Vec<u8> {
+            synod::encode(self)
+        }
+
+        fn restore(&mut self, snapshot: &[u8]) -> Result<(), synod::BoxError> {
+            *self = synod::decode(snapshot)?;
+            Ok(())
+        }
+    };
+}
+
+pub(crate) use usual_snapshot;
+
+#[track_caller]
+pub(crate) fn fails_with<T>(result: Result<T, impl ToString>, words: &[&str]) {
+    let error = result.err().expect("it must fail").to_string();
+    assert!(words.iter().all(|word| error.contains(word)), "{error}");
+}

@@ -1,0 +1,136 @@
+//! SQLite as a state machine with files. A command is SQL text, and its reply the number of changed rows.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rusqlite::{Connection, OptionalExtension};
+use synod::{BoxError, Commit, DiskStateMachine, Position, StateView};
+
+pub mod sql;
+
+/// Commits are not synced: the node's log has them until `sync_commits`.
+const SETUP: &str = "
+    PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA foreign_keys = OFF;
+    CREATE TABLE IF NOT EXISTS synod_position (one INTEGER PRIMARY KEY, position BLOB);
+    CREATE TABLE IF NOT EXISTS synod_replies (client INTEGER PRIMARY KEY, reply BLOB);";
+
+pub struct Database {
+    pub connection: Connection,
+    /// Shared with each open view.
+    path: Arc<PathBuf>,
+}
+
+impl Database {
+    pub fn open(directory: &Path) -> Result<Database, BoxError> {
+        fs::create_dir_all(directory)?;
+        let path = Arc::new(directory.join("state.db"));
+        let connection = Connection::open(&*path)?;
+        connection.execute_batch(SETUP)?;
+        sql::refuse_unstable_functions(&connection)?;
+        Ok(Database { connection, path })
+    }
+
+    /// Moves everything from SQLite's own log into the database file.
+    fn checkpoint(&self) -> Result<(), BoxError> {
+        let counts = |row: &rusqlite::Row| Ok((row.get(0)?, row.get::<_, i64>(1)? - row.get::<_, i64>(2)?));
+        match self.connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], counts)? {
+            (false, 0) => Ok(()),
+            _ => Err("another copy of the database is in progress".into()),
+        }
+    }
+}
+
+impl DiskStateMachine for Database {
+    type Command = String;
+    type Reply = Result<u64, String>;
+
+    fn applied_position(&self) -> Result<Position, BoxError> {
+        let stored = self.connection.query_row("SELECT position FROM synod_position", [], |row| row.get(0));
+        Ok(stored.optional()?.map(Position::from_bytes).unwrap_or_default())
+    }
+
+    fn apply_batch(&mut self, _index: u64, commands: Vec<String>) -> Result<Vec<Self::Reply>, BoxError> {
+        self.connection.execute_batch("BEGIN")?;
+        let mut replies: Vec<Self::Reply> = Vec::new();
+        for command in &commands {
+            replies.push(sql::execute(&self.connection, command)?);
+            // `OR ROLLBACK` has undone the whole batch, and not only its own command.
+            if self.connection.is_autocommit() {
+                self.connection.execute_batch("BEGIN")?;
+                for (earlier, _) in commands.iter().zip(&replies).filter(|(_, reply)| reply.is_ok()) {
+                    sql::execute(&self.connection, earlier)??;
+                }
+            }
+        }
+        Ok(replies)
+    }
+
+    fn commit_batch(&mut self, commit: &Commit) -> Result<(), BoxError> {
+        let db = &self.connection;
+        for (client, reply) in &commit.replies {
+            match reply {
+                Some(reply) => {
+                    db.execute("REPLACE INTO synod_replies VALUES (?, ?)", (*client as i64, reply))
+                }
+                None => db.execute("DELETE FROM synod_replies WHERE client = ?", [*client as i64]),
+            }?;
+        }
+        db.execute("REPLACE INTO synod_position VALUES (1, ?)", [commit.position.to_bytes()])?;
+        Ok(db.execute_batch("COMMIT")?)
+    }
+
+    fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError> {
+        let mut query = self.connection.prepare_cached("SELECT reply FROM synod_replies WHERE client = ?")?;
+        Ok(query.query_row([client as i64], |row| row.get(0)).optional()?)
+    }
+
+    fn sync_commits(&mut self) -> Result<(), BoxError> {
+        File::open(self.path.with_extension("db-wal"))?.sync_all()?;
+        Ok(File::open(self.path.with_file_name("."))?.sync_all()?)
+    }
+
+    fn state_view(&mut self) -> Result<Box<dyn StateView>, BoxError> {
+        self.checkpoint()?;
+        // While this transaction is open, SQLite does not change the database file.
+        let reader = Connection::open(&*self.path)?;
+        reader.execute_batch("BEGIN; SELECT count(*) FROM synod_position")?;
+        Ok(Box::new(View { reader, path: self.path.clone() }))
+    }
+
+    fn install_snapshot(&mut self, _: Position, snapshot: &mut dyn Read) -> Result<(), BoxError> {
+        let new = self.path.with_extension("new");
+        let mut file = File::create(&new)?;
+        // In steps, because the log's syncs wait for unsynced data.
+        while io::copy(&mut snapshot.take(1 << 20), &mut file)? > 0 {
+            file.sync_data()?;
+        }
+        while Arc::strong_count(&self.path) > 1 {
+            std::thread::sleep(std::time::Duration::from_millis(10));
+        }
+        // This deletes SQLite's log, which must not meet the new file.
+        self.connection.execute_batch("PRAGMA journal_mode = DELETE")?;
+        fs::rename(new, &*self.path)?;
+        *self = Database::open(&self.path.with_file_name(""))?;
+        Ok(())
+    }
+}
+
+struct View {
+    reader: Connection,
+    path: Arc<PathBuf>,
+}
+
+impl StateView for View {
+    fn write_to(&mut self, out: &mut dyn Write) -> Result<(), BoxError> {
+        io::copy(&mut File::open(&*self.path)?, out)?;
+        // SQLite's log has grown meanwhile; otherwise the next command would wait for this.
+        Ok(self.reader.execute_batch("COMMIT; PRAGMA wal_checkpoint(PASSIVE)")?)
+    }
+
+    /// Equal databases may have different pages.
+    fn write_comparable(&mut self, out: &mut dyn Write) -> Result<(), BoxError> {
+        sql::dump(&self.reader, out)
+    }
+}
