@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`Transport`] | framed, checksummed connections to all peers; [`Inbound`] receives from them |
 //! | [`PeerTls`], [`PeerSecurity`] | the TLS settings between members, and their opened certificates |
-//! | [`Address`], [`Listener`], [`TlsPort`] | URLs, listening sockets, and TLS handshakes on them |
+//! | [`Address`], [`Listener`], `TlsPort` | URLs, listening sockets, and TLS handshakes on them |
 //! | [`http`] | an HTTP/1.1 client |
 //! | [`descriptors`] | how many connections each kind of port may have |
 //! | [`Histogram`], [`Throttle`], [`priority`] | latency metrics, rate-limited logging, and thread priority |
@@ -16,7 +16,9 @@ pub mod http;
 mod listener;
 pub mod priority;
 mod throttle;
+#[cfg(feature = "any-tls")]
 mod tls_port;
+#[cfg(feature = "any-tls")]
 mod tls_settings;
 mod transport;
 
@@ -24,8 +26,12 @@ pub use address::{Address, ConfigError, Place, Scheme};
 pub use histogram::Histogram;
 pub use listener::{Accepted, Listener, listen, listen_unix};
 pub use throttle::Throttle;
+#[cfg(feature = "any-tls")]
 pub use tls_port::TlsPort;
+#[cfg(feature = "any-tls")]
 pub use tls_settings::{Certificate, PeerTls, PortTls};
+#[cfg(not(feature = "any-tls"))]
+pub use transport::PeerTls;
 pub use transport::{
     Channel, FRAME_BYTES_MAX, Identity, Inbound, MEMBERSHIP_PATH, PageFuture, PeerListener, PeerNumbers,
     PeerSecurity, PreparedMessage, Transport,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use rustls::crypto::CryptoProvider;
 use rustls::{CipherSuite, SupportedProtocolVersion, version};
 
-use crate::{PROVIDER, TlsError};
+use crate::TlsError;
+use crate::provider::PROVIDER;
 
 /// What a port offers: versions from one to another, and cipher suites.
 #[derive(Clone, Debug)]
@@ -132,7 +133,7 @@ fn name_of(suite: CipherSuite) -> String {
     format!("{suite:?}").replace("TLS13_", "TLS_")
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "aws-lc-rs"))]
 mod tests {
     use super::*;
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
-use crate::{PROVIDER, TlsError, expiry, names, pem, profile, refusal, x509};
+use crate::provider::PROVIDER;
+use crate::{TlsError, expiry, names, pem, profile, refusal, x509};
 
 /// The log warns of a certificate that expires within this time.
 const EXPIRES_SOON: Duration = Duration::from_secs(14 * 24 * 3600);

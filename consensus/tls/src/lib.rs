@@ -12,7 +12,8 @@
 //! | `x509` | reading a certificate |
 //! | `names` | the names in a certificate |
 //! | `trust` | the trusted CAs, and the search for a path to one |
-//! | `aws_lc` | AWS-LC's path validation |
+//! | `validation` | path validation, by AWS-LC or webpki |
+//! | `provider`, `direct` | the crypto provider; one that needs no provider feature of rustls |
 //! | `profile`, `constraints` | what etcd demands of certificates beyond that |
 //! | `revocation` | revocation lists |
 //! | `refusal` | why a handshake fails, in sentences |
@@ -22,10 +23,11 @@
 //! | [`pipe`] | a connection that several threads write to |
 //! | [`handshake`] | handshakes, on a thread of their own |
 
-mod aws_lc;
 pub mod choices;
 pub mod client;
 mod constraints;
+#[cfg(all(feature = "aws-lc", any(test, not(feature = "aws-lc-rs"))))]
+mod direct;
 mod expiry;
 pub mod handshake;
 mod identity;
@@ -34,6 +36,7 @@ mod names;
 pub mod pem;
 pub mod pipe;
 mod profile;
+mod provider;
 mod refusal;
 mod reload;
 mod revocation;
@@ -41,16 +44,15 @@ mod rules;
 pub mod server;
 pub mod socket;
 mod trust;
+mod validation;
 mod x509;
 
 use std::path::Path;
-use std::sync::{Arc, LazyLock};
 
 pub use expiry::certificate_expiries;
 pub use names::{AllowedNames, covers};
 pub use reload::Reloadable;
 pub use rules::Rules;
-use rustls::crypto::CryptoProvider;
 pub use rustls::{ClientConnection, Connection, ServerConnection};
 
 /// Why TLS cannot be had: one sentence that names the file.
@@ -67,11 +69,3 @@ impl TlsError {
         TlsError(format!("{}: {why}", path.display()))
     }
 }
-
-/// The cryptography behind all of it. AES-128 comes first, as in Go: it is strong enough, and its handshakes use SHA-256,
-/// for which processors have instructions, instead of SHA-384.
-static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
-    let mut provider = rustls::crypto::aws_lc_rs::default_provider();
-    provider.cipher_suites.sort_by_key(|suite| !format!("{:?}", suite.suite()).contains("_AES_128_"));
-    Arc::new(provider)
-});

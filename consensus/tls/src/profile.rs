@@ -18,8 +18,10 @@ use crate::x509::{self, malformed, refuse, uri_host};
 const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
 
 /// What to use in place of a key that is not supported.
-pub(crate) const SUPPORTED_KEYS: &str =
-    "RSA with 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519";
+pub(crate) const SUPPORTED_KEYS: &str = match cfg!(feature = "aws-lc") {
+    true => "RSA with 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519",
+    false => "RSA with 2048, 3072 or 4096 bits, ECDSA with P-256 or P-384, or Ed25519",
+};
 
 /// The side of the handshake that a certificate is presented for.
 #[derive(Clone, Copy, Debug)]
@@ -166,12 +168,13 @@ fn is_unhandled(extension: &X509Extension<'_>) -> bool {
 }
 
 /// Whether a certificate has name constraints or policy constraints.
+#[cfg(feature = "aws-lc")]
 pub(crate) fn has_constraints(certificate: &X509Certificate<'_>) -> bool {
     let constraints = [oids::OID_X509_EXT_NAME_CONSTRAINTS, oids::OID_X509_EXT_POLICY_CONSTRAINTS];
     certificate.extensions().iter().any(|extension| constraints.contains(&extension.oid))
 }
 
-/// Checks a path that AWS-LC has validated, from the leaf to the trusted certificate.
+/// Checks a validated path, from the leaf to the trusted certificate.
 pub(crate) fn check_path(path: &[&X509Certificate<'_>], purpose: Purpose) -> Result<(), Refusal> {
     for (depth, certificate) in path.iter().enumerate() {
         check_key(certificate)?;

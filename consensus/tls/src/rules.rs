@@ -8,7 +8,8 @@ use rustls::{CertificateError, DigitallySignedStruct, Error};
 
 use crate::choices::Choices;
 use crate::names::AllowedNames;
-use crate::{PROVIDER, profile, x509};
+use crate::provider::PROVIDER;
+use crate::{profile, x509};
 
 /// Whom one side of a connection trusts, and how it speaks.
 #[derive(Clone, Debug, Default)]
@@ -74,7 +75,7 @@ macro_rules! checks_signatures {
         } )+
 
         fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
-            crate::PROVIDER.signature_verification_algorithms.supported_schemes()
+            crate::provider::PROVIDER.signature_verification_algorithms.supported_schemes()
         }
     };
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use synod_core::Wire;
 use synod_node::Caller;
+#[cfg(feature = "any-tls")]
 use synod_tls::socket::Socket;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::oneshot;
@@ -53,17 +54,24 @@ pub(super) async fn run(port: PeerListener, shared: Arc<Shared>) {
 
 /// Serves a connection, after the TLS handshake if there is one.
 async fn secure(stream: Accepted, is_tls: bool, address: &str, shared: &Shared) -> io::Result<()> {
-    let (socket, ip) = match stream {
-        Accepted::Tcp(stream) => {
-            stream.set_nodelay(true)?;
-            if !is_tls {
-                return serve(stream, address, shared).await;
-            }
-            let ip = stream.peer_addr()?.ip().to_canonical();
-            (Socket::from(stream), Some(ip))
-        }
-        Accepted::Unix(stream) if !is_tls => return serve(stream, address, shared).await,
-        Accepted::Unix(stream) => (Socket::from(stream), None),
+    if let Accepted::Tcp(stream) = &stream {
+        stream.set_nodelay(true)?;
+    }
+    match stream {
+        Accepted::Tcp(stream) if !is_tls => serve(stream, address, shared).await,
+        Accepted::Unix(stream) if !is_tls => serve(stream, address, shared).await,
+        #[cfg(feature = "any-tls")]
+        stream => serve_tls(stream, address, shared).await,
+        #[cfg(not(feature = "any-tls"))]
+        _ => Err(super::no_tls::unsupported()),
+    }
+}
+
+#[cfg(feature = "any-tls")]
+async fn serve_tls(stream: Accepted, address: &str, shared: &Shared) -> io::Result<()> {
+    let (ip, socket) = match stream {
+        Accepted::Tcp(stream) => (Some(stream.peer_addr()?.ip().to_canonical()), Socket::from(stream)),
+        Accepted::Unix(stream) => (None, Socket::from(stream)),
     };
     let members = {
         let peers = shared.peers.read();

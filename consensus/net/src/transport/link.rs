@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::frame::{self, HELLO_BYTES_MAX, Kind};
 use super::hello::{self, ADDRESSES_MAX, Hello, PREAMBLE, WIRE_VERSION};
 use super::numbers::PeerNumbers;
-use super::secure::{self, PeerReader, PeerStream, PeerWriter};
+use super::stream::{self, PeerReader, PeerStream, PeerWriter};
 use super::{CONNECT_MAX, Channel, Identity, Inbound, PING_EVERY, SILENCE_MAX, STALL_MAX};
 use crate::Address;
 
@@ -382,7 +382,7 @@ enum LinkEnd {
 
 /// Writes the queue and sends pings until the connection ends.
 async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream) -> LinkEnd {
-    let (reader, writer) = match secure::split(stream) {
+    let (reader, writer) = match stream::split(stream) {
         Ok(both) => both,
         Err(error) => return LinkEnd::Lost(error),
     };

@@ -7,16 +7,20 @@
 //! message is dropped, because protocols retransmit and newer messages are worth more. Snapshot chunks have connections
 //! of their own, opened on demand, so that they never delay messages. So do liveness beats, so that nothing delays them.
 //!
-//! With plain text, the network between members must be trusted; [`secure`] has TLS.
+//! With plain text, the network between members must be trusted; `secure` has TLS.
 
 mod accept;
 mod beats;
 mod frame;
 mod hello;
 mod link;
+#[cfg(not(feature = "any-tls"))]
+mod no_tls;
 mod numbers;
 mod pages;
+#[cfg(feature = "any-tls")]
 mod secure;
+mod stream;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -35,8 +39,11 @@ pub use frame::FRAME_BYTES_MAX;
 pub use hello::Channel;
 
 use link::{Link, Urgency};
+#[cfg(not(feature = "any-tls"))]
+pub use no_tls::{PeerSecurity, PeerTls};
 pub use numbers::PeerNumbers;
 pub use pages::MEMBERSHIP_PATH;
+#[cfg(feature = "any-tls")]
 pub use secure::PeerSecurity;
 
 use crate::{Address, Listener};

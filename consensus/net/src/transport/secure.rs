@@ -4,23 +4,15 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use bytes::BytesMut;
 use parking_lot::Mutex;
 use synod_tls::client::ClientSide;
-use synod_tls::pipe::Pipe;
 use synod_tls::socket::{Socket, TlsStream};
 use synod_tls::{TlsError, handshake};
-use tokio::io::AsyncReadExt;
-use tokio::net::{TcpSocket, TcpStream, UnixStream, tcp, unix};
 use tokio_util::either::Either;
 
 use super::CONNECT_MAX;
+use super::stream::{self, PeerStream};
 use crate::{Address, PeerTls, TlsPort};
-
-/// How long data sent to a peer may stay unacknowledged. The link then dials again, instead of waiting for TCP's
-/// retransmission back-off after a network partition.
-#[cfg(target_os = "linux")]
-const UNACKNOWLEDGED_MAX: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// The certificates for connections between members.
 #[derive(Debug, Default)]
@@ -66,35 +58,18 @@ impl PeerSecurity {
 
     /// Connects to a member.
     pub(crate) async fn dial(&self, address: &Address) -> io::Result<PeerStream> {
-        let is_tls = address.scheme.is_tls();
-        let socket = if let Some(path) = address.path() {
-            let stream = UnixStream::connect(path).await?;
-            if !is_tls {
-                return Ok(Either::Right(Either::Left(stream)));
-            }
-            Socket::from(stream)
-        } else {
-            let stream = match self.settings.local {
-                None => TcpStream::connect(address.authority()).await?,
-                Some(local) => connect_from(local, &address.authority()).await?,
-            };
-            stream.set_nodelay(true)?;
-            #[cfg(target_os = "linux")]
-            socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
-            if !is_tls {
-                return Ok(Either::Left(stream));
-            }
-            Socket::from(stream)
+        let socket = match stream::connect(address, self.settings.local).await? {
+            plain if !address.scheme.is_tls() => return Ok(Either::Left(plain)),
+            Either::Left(tcp) => Socket::from(tcp),
+            Either::Right(unix) => Socket::from(unix),
         };
         let config = self.side().map_err(io::Error::other)?.current();
         let sealed = handshake::connect(socket, config, address.certified_host(), CONNECT_MAX).await;
-        sealed.map(|stream| Either::Right(Either::Right(Box::new(stream)))).map_err(|error| {
-            match error.kind() {
-                io::ErrorKind::UnexpectedEof => io::Error::other(
-                    "the peer closed the connection in the TLS handshake: is its port plain text (http://)?",
-                ),
-                _ => error,
-            }
+        sealed.map(|stream| Either::Right(Box::new(stream))).map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => io::Error::other(
+                "the peer closed the connection in the TLS handshake: is its port plain text (http://)?",
+            ),
+            _ => error,
         })
     }
 
@@ -120,23 +95,6 @@ impl PeerSecurity {
     }
 }
 
-/// Connects from a local address.
-async fn connect_from(local: IpAddr, authority: &str) -> io::Result<TcpStream> {
-    let mut last = io::Error::other(format!("{authority} has no address in the same family as {local}"));
-    for address in tokio::net::lookup_host(authority).await? {
-        if address.is_ipv4() != local.is_ipv4() {
-            continue;
-        }
-        let socket = if local.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        socket.bind((local, 0).into())?;
-        match socket.connect(address).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
-}
-
 /// Compares the hosts of a peer's certificate with the address that it dials from. A wildcard is checked
 /// by the hosts of known members that it covers.
 async fn check_hosts(
@@ -160,75 +118,4 @@ async fn check_hosts(
         "the peer's certificate is for {names:?} and {addresses:?}, none of which is {from} \
          (--peer-skip-client-san-verification turns this check off)"
     )))
-}
-
-/// A connection to a member: plain over TCP, plain over a Unix socket, or TLS over either.
-pub(crate) type PeerStream = Either<TcpStream, Either<UnixStream, Box<TlsStream>>>;
-
-/// Both directions, to be used at the same time.
-pub(super) fn split(stream: PeerStream) -> io::Result<(PeerReader, PeerWriter)> {
-    match stream {
-        Either::Left(stream) => {
-            let (reader, writer) = stream.into_split();
-            Ok((PeerReader::Plain(reader), PeerWriter::Plain(writer)))
-        }
-        Either::Right(Either::Left(stream)) => {
-            let (reader, writer) = stream.into_split();
-            Ok((PeerReader::Unix(reader), PeerWriter::Unix(writer)))
-        }
-        Either::Right(Either::Right(stream)) => {
-            let pipe = Arc::new(Pipe::new(*stream)?);
-            Ok((PeerReader::Sealed(pipe.clone()), PeerWriter::Sealed(pipe)))
-        }
-    }
-}
-
-/// What a peer sends.
-pub(super) enum PeerReader {
-    Plain(tcp::OwnedReadHalf),
-    Unix(unix::OwnedReadHalf),
-    Sealed(Arc<Pipe>),
-}
-
-impl PeerReader {
-    pub(super) async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
-        match self {
-            PeerReader::Plain(reader) => reader.read_buf(buffer).await,
-            PeerReader::Unix(reader) => reader.read_buf(buffer).await,
-            PeerReader::Sealed(pipe) => pipe.read(buffer).await,
-        }
-    }
-}
-
-/// What is sent to a peer, from any thread.
-pub(super) enum PeerWriter {
-    Plain(tcp::OwnedWriteHalf),
-    Unix(unix::OwnedWriteHalf),
-    Sealed(Arc<Pipe>),
-}
-
-impl PeerWriter {
-    pub(super) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            PeerWriter::Plain(writer) => writer.try_write(bytes),
-            PeerWriter::Unix(writer) => writer.try_write(bytes),
-            PeerWriter::Sealed(pipe) => pipe.try_write(bytes),
-        }
-    }
-
-    /// Whether written bytes are still to be sent; an empty write sends them.
-    pub(super) fn has_unsent(&self) -> bool {
-        match self {
-            PeerWriter::Plain(_) | PeerWriter::Unix(_) => false,
-            PeerWriter::Sealed(pipe) => pipe.has_unsent(),
-        }
-    }
-
-    pub(super) async fn writable(&self) -> io::Result<()> {
-        match self {
-            PeerWriter::Plain(writer) => writer.writable().await,
-            PeerWriter::Unix(writer) => writer.writable().await,
-            PeerWriter::Sealed(pipe) => pipe.writable().await,
-        }
-    }
 }

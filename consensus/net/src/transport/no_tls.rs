@@ -1,0 +1,56 @@
+//! What replaces TLS in a build without it. A request for TLS is an error, and never falls back to plain text.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::stream::{self, PeerStream};
+use crate::Address;
+
+pub(super) fn unsupported() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::Unsupported,
+        "this program was built without TLS: enable synod's cargo feature `tls`, `tls-ring` or `tls-aws-lc-rs`",
+    )
+}
+
+/// Whether TLS between members was requested.
+#[derive(Clone, Debug, Default)]
+pub struct PeerTls {
+    is_requested: bool,
+}
+
+impl PeerTls {
+    /// Requests mutual TLS, which [`PeerSecurity::open`] refuses in this build.
+    #[must_use]
+    pub fn new(
+        _certificate: impl Into<PathBuf>,
+        _key: impl Into<PathBuf>,
+        _ca: impl Into<PathBuf>,
+    ) -> PeerTls {
+        PeerTls { is_requested: true }
+    }
+}
+
+/// Plain text between members.
+#[derive(Debug, Default)]
+pub struct PeerSecurity(());
+
+impl PeerSecurity {
+    /// For dialling only; dialling an `https` address fails.
+    pub fn dialling(_settings: &PeerTls) -> PeerSecurity {
+        PeerSecurity(())
+    }
+
+    /// For dialling and accepting.
+    ///
+    /// # Errors
+    /// If the settings request TLS.
+    pub fn open(settings: &PeerTls) -> io::Result<PeerSecurity> {
+        if settings.is_requested { Err(unsupported()) } else { Ok(PeerSecurity(())) }
+    }
+
+    /// Connects to a member.
+    pub(crate) async fn dial(&self, address: &Address) -> io::Result<PeerStream> {
+        if address.scheme.is_tls() { Err(unsupported()) } else { stream::connect(address, None).await }
+    }
+}

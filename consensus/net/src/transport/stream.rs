@@ -1,0 +1,138 @@
+//! A dialled connection to a member, and its two directions.
+
+use std::io;
+use std::net::IpAddr;
+#[cfg(feature = "any-tls")]
+use std::sync::Arc;
+
+use bytes::BytesMut;
+#[cfg(feature = "any-tls")]
+use synod_tls::{pipe::Pipe, socket::TlsStream};
+use tokio::io::AsyncReadExt;
+use tokio::net::{TcpSocket, TcpStream, UnixStream, tcp, unix};
+use tokio_util::either::Either;
+
+use crate::Address;
+
+/// How long data sent to a peer may stay unacknowledged. The link then dials again, instead of waiting for TCP's
+/// retransmission back-off after a network partition.
+#[cfg(target_os = "linux")]
+const UNACKNOWLEDGED_MAX: std::time::Duration = std::time::Duration::from_secs(5);
+
+type PlainStream = Either<TcpStream, UnixStream>;
+
+/// A connection to a member, in plain text or with TLS.
+#[cfg(feature = "any-tls")]
+pub(crate) type PeerStream = Either<PlainStream, Box<TlsStream>>;
+#[cfg(not(feature = "any-tls"))]
+pub(crate) type PeerStream = PlainStream;
+
+/// Opens the socket, from the address `local` if there is one.
+pub(super) async fn connect(address: &Address, local: Option<IpAddr>) -> io::Result<PlainStream> {
+    if let Some(path) = address.path() {
+        return UnixStream::connect(path).await.map(Either::Right);
+    }
+    let stream = match local {
+        None => TcpStream::connect(address.authority()).await?,
+        Some(local) => connect_from(local, &address.authority()).await?,
+    };
+    stream.set_nodelay(true)?;
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
+    Ok(Either::Left(stream))
+}
+
+/// Connects from a local address.
+async fn connect_from(local: IpAddr, authority: &str) -> io::Result<TcpStream> {
+    let mut last = io::Error::other(format!("{authority} has no address in the same family as {local}"));
+    for address in tokio::net::lookup_host(authority).await? {
+        if address.is_ipv4() != local.is_ipv4() {
+            continue;
+        }
+        let socket = if local.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        socket.bind((local, 0).into())?;
+        match socket.connect(address).await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
+/// Both directions, to be used at the same time.
+pub(super) fn split(stream: PeerStream) -> io::Result<(PeerReader, PeerWriter)> {
+    #[cfg(feature = "any-tls")]
+    let stream = match stream {
+        Either::Left(plain) => plain,
+        Either::Right(stream) => {
+            let pipe = Arc::new(Pipe::new(*stream)?);
+            return Ok((PeerReader::Sealed(pipe.clone()), PeerWriter::Sealed(pipe)));
+        }
+    };
+    match stream {
+        Either::Left(stream) => {
+            let (reader, writer) = stream.into_split();
+            Ok((PeerReader::Plain(reader), PeerWriter::Plain(writer)))
+        }
+        Either::Right(stream) => {
+            let (reader, writer) = stream.into_split();
+            Ok((PeerReader::Unix(reader), PeerWriter::Unix(writer)))
+        }
+    }
+}
+
+/// What a peer sends.
+pub(super) enum PeerReader {
+    Plain(tcp::OwnedReadHalf),
+    Unix(unix::OwnedReadHalf),
+    #[cfg(feature = "any-tls")]
+    Sealed(Arc<Pipe>),
+}
+
+impl PeerReader {
+    pub(super) async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
+        match self {
+            PeerReader::Plain(reader) => reader.read_buf(buffer).await,
+            PeerReader::Unix(reader) => reader.read_buf(buffer).await,
+            #[cfg(feature = "any-tls")]
+            PeerReader::Sealed(pipe) => pipe.read(buffer).await,
+        }
+    }
+}
+
+/// What is sent to a peer, from any thread.
+pub(super) enum PeerWriter {
+    Plain(tcp::OwnedWriteHalf),
+    Unix(unix::OwnedWriteHalf),
+    #[cfg(feature = "any-tls")]
+    Sealed(Arc<Pipe>),
+}
+
+impl PeerWriter {
+    pub(super) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            PeerWriter::Plain(writer) => writer.try_write(bytes),
+            PeerWriter::Unix(writer) => writer.try_write(bytes),
+            #[cfg(feature = "any-tls")]
+            PeerWriter::Sealed(pipe) => pipe.try_write(bytes),
+        }
+    }
+
+    /// Whether written bytes are still to be sent; an empty write sends them.
+    pub(super) fn has_unsent(&self) -> bool {
+        match self {
+            PeerWriter::Plain(_) | PeerWriter::Unix(_) => false,
+            #[cfg(feature = "any-tls")]
+            PeerWriter::Sealed(pipe) => pipe.has_unsent(),
+        }
+    }
+
+    pub(super) async fn writable(&self) -> io::Result<()> {
+        match self {
+            PeerWriter::Plain(writer) => writer.writable().await,
+            PeerWriter::Unix(writer) => writer.writable().await,
+            #[cfg(feature = "any-tls")]
+            PeerWriter::Sealed(pipe) => pipe.writable().await,
+        }
+    }
+}

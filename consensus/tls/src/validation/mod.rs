@@ -1,0 +1,42 @@
+//! Certification path validation (RFC 5280, section 6): by AWS-LC if it is linked, and otherwise by webpki.
+
+#[cfg(feature = "aws-lc")]
+pub(crate) mod aws_lc;
+#[cfg(feature = "aws-lc")]
+mod ffi;
+#[cfg(any(test, not(feature = "aws-lc")))]
+pub(crate) mod webpki;
+
+use x509_parser::prelude::X509Certificate;
+
+#[cfg(feature = "aws-lc")]
+pub(crate) use self::aws_lc::Parsed;
+#[cfg(not(feature = "aws-lc"))]
+pub(crate) use self::webpki::Parsed;
+use crate::profile::Purpose;
+use crate::refusal::Refusal;
+
+const CA_EXPIRED: &str = "of a CA has expired: renew it, or correct the clock";
+const NOT_YET_VALID: &str = "is not yet valid: check the clocks";
+const NOT_A_CA: &str = "may not sign others: it needs basicConstraints CA:TRUE and keyCertSign";
+const CRITICAL_EXTENSION: &str = "has an unsupported critical extension";
+
+/// A certificate in the form that a validator needs. `now` is in seconds since 1970.
+pub(crate) trait Certificate<'a>: Sized {
+    fn new(der: &'a [u8]) -> Result<Self, Refusal>;
+
+    fn fields(&self) -> &X509Certificate<'a>;
+
+    /// Checks a leaf that is trusted itself.
+    fn check_alone(&self, purpose: Purpose, now: i64) -> Result<(), Refusal>;
+
+    /// Looks for a valid path from the first certificate of `chain` to `anchor`.
+    fn search(chain: &[Self], anchor: &Self, purpose: Purpose, now: i64) -> Result<(), Refusal>;
+}
+
+/// Keeps the first reason that says more than that no issuer was found.
+pub(crate) fn keep_specific(refusal: &mut Refusal, next: Refusal) {
+    if *refusal == Refusal::UnknownIssuer {
+        *refusal = next;
+    }
+}
