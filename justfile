@@ -22,6 +22,8 @@ prove etcd_directory:
     cargo test --release --no-fail-fast -p synod-check -p synod-fuzz
     cargo test --release -p synod-protocols --features mutants --test protocols mutants::
     cargo clippy --manifest-path bench/library/Cargo.toml --target-dir target --all-targets --locked -- -D warnings
+    lab/tls-features/check clusters
+    just package
     just backup-sim
     just backup-faults s3
     just backup-faults azure --minutes 5
@@ -298,6 +300,10 @@ deb:
 # The static Linux binary, the Debian package, the chart and their checksums, in target/release-VERSION (packages/README.md).
 release:
     packages/release
+
+# Packages the library and the checker into target/package, and builds each from its package. Publishes nothing.
+package *flags:
+    cargo package --locked -p synod -p synod-check -p synod-core -p synod-net -p synod-node -p synod-protocols -p synod-replica -p synod-sim -p synod-tls -p synod-wal {{flags}}
 
 # The tour and the playground as static files that work offline (docs/reference/playground.md).
 site directory="target/site":
