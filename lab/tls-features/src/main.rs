@@ -77,6 +77,7 @@ async fn main() -> Result<(), BoxError> {
     {
         // With nothing installed, the builder behaves as it does before any node starts.
         assert!(rustls::crypto::CryptoProvider::get_default().is_none());
+        #[allow(deprecated, reason = "programs and their dependencies call it")]
         let _ = rustls::ClientConfig::builder();
     }
     Ok(())
