@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`Transport`] | framed, checksummed connections to all peers; [`Inbound`] receives from them |
 //! | [`PeerTls`], [`PeerSecurity`] | the TLS settings between members, and their opened certificates |
-//! | [`Address`], [`Listener`], [`TlsPort`] | URLs, listening sockets, and TLS handshakes on them |
+//! | [`Address`], [`Listener`], `TlsPort` | URLs, listening sockets, and TLS handshakes on them |
 //! | [`http`] | an HTTP/1.1 client |
 //! | [`descriptors`] | how many connections each kind of port may have |
 //! | [`Histogram`], [`Throttle`], [`priority`] | latency metrics, rate-limited logging, and thread priority |
@@ -17,7 +17,9 @@ mod listener;
 pub mod metrics_page;
 pub mod priority;
 mod throttle;
+#[cfg(feature = "any-tls")]
 mod tls_port;
+#[cfg(feature = "any-tls")]
 mod tls_settings;
 mod transport;
 
@@ -25,8 +27,12 @@ pub use address::{Address, ConfigError, Place, Scheme};
 pub use histogram::Histogram;
 pub use listener::{Accepted, Listener, listen, listen_unix};
 pub use throttle::Throttle;
+#[cfg(feature = "any-tls")]
 pub use tls_port::TlsPort;
+#[cfg(feature = "any-tls")]
 pub use tls_settings::{Certificate, PeerTls, PortTls};
+#[cfg(not(feature = "any-tls"))]
+pub use transport::PeerTls;
 pub use transport::{
     Channel, FRAME_BYTES_MAX, Identity, Inbound, MEMBERSHIP_PATH, PageFuture, PeerListener, PeerNumbers,
     PeerSecurity, PreparedMessage, Transport,
