@@ -1,9 +1,10 @@
 //! Commands per second through three processes on loopback with synced logs: the `synod` crate beside openraft.
 //!
-//! Short trials find each library's best settings. Then both run in turns, each time on a new cluster.
+//! Short trials find each library's best number of threads. Then both run in turns, each time on a new cluster.
 
 mod cluster;
 mod counter;
+mod encoding;
 mod library;
 mod member;
 mod openraft_side;
@@ -27,8 +28,8 @@ struct Args {
     /// Seconds of each round.
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u64).range(1..))]
     seconds: u64,
-    /// The numbers of proposals in flight to try.
-    #[arg(long, default_value = "1024,8192,32768", value_delimiter = ',')]
+    /// The numbers of proposals in flight; each is a row.
+    #[arg(long, default_value = "1,1024,32768", value_delimiter = ',')]
     in_flight: Vec<usize>,
     /// Where to put the logs; it must be on a real disk. Default: beside this program.
     #[arg(long)]
@@ -44,7 +45,7 @@ enum Role {
 }
 
 /// The duration of a trial of one setting.
-const TRIAL: Duration = Duration::from_secs(2);
+const TRIAL: Duration = Duration::from_secs(1);
 
 struct Contender {
     settings: Settings,
@@ -52,6 +53,16 @@ struct Contender {
 }
 
 impl Contender {
+    fn cell(&self) -> String {
+        let [lowest, median, highest] = self.summary();
+        let latency = if self.settings.in_flight == 1 {
+            format!(", {:.0} us each", 1e6 / median)
+        } else {
+            String::new()
+        };
+        format!("{median:.0} ({lowest:.0} to {highest:.0}){latency}")
+    }
+
     /// The lowest, the median and the highest rate.
     fn summary(&self) -> [f64; 3] {
         let mut rates = self.rates.clone();
@@ -77,44 +88,35 @@ fn main() -> Result<()> {
         Ok(rate)
     };
 
-    let mut contenders = Vec::new();
-    for library in [Library::Synod, Library::Openraft] {
-        let mut trials = Vec::new();
-        for threads in [1, cores.max(2)] {
-            for &in_flight in &args.in_flight {
-                let settings = Settings { library, threads, in_flight };
-                trials.push((measure(settings, TRIAL)?, settings));
+    let mut rows = Vec::new();
+    for &in_flight in &args.in_flight {
+        let mut contenders = Vec::new();
+        for library in [Library::Synod, Library::Openraft] {
+            let [one, many] = [1, cores.max(2)].map(|threads| Settings { library, threads, in_flight });
+            let settings = if measure(one, TRIAL)? >= measure(many, TRIAL)? { one } else { many };
+            contenders.push(Contender { settings, rates: Vec::new() });
+        }
+        for _ in 0..args.rounds {
+            for contender in &mut contenders {
+                contender.rates.push(measure(contender.settings, Duration::from_secs(args.seconds))?);
             }
         }
-        let (_, settings) = trials.into_iter().max_by(|a, b| a.0.total_cmp(&b.0)).context("no trial ran")?;
-        contenders.push(Contender { settings, rates: Vec::new() });
-    }
-    for round in 1..=args.rounds {
-        eprintln!("round {round} of {}", args.rounds);
-        for contender in &mut contenders {
-            contender.rates.push(measure(contender.settings, Duration::from_secs(args.seconds))?);
-        }
+        let ratio = contenders[0].summary()[1] / contenders[1].summary()[1];
+        rows.push(format!(
+            "| {in_flight} | {} | {} | {ratio:.2} |",
+            contenders[0].cell(),
+            contenders[1].cell()
+        ));
     }
 
     let build = if cfg!(debug_assertions) { "debug" } else { "release" };
     println!(
-        "Three processes on {cores} cores, synced logs, commands of 16 bytes; {} rounds of {} s, {build} build.\n",
+        "Commands/s through three processes on {cores} cores, with synced logs and commands of 16 bytes: the median and \
+         the range of {} rounds of {} s, {build} build.\n",
         args.rounds, args.seconds
     );
-    println!(
-        "| library | in flight | runtime threads | commands/s (median) | lowest | highest | spread | ratio |"
-    );
-    println!("|---|---:|---:|---:|---:|---:|---:|---:|");
-    let baseline = contenders[1].summary()[1];
-    for contender in &contenders {
-        let Settings { library, threads, in_flight } = contender.settings;
-        let [lowest, median, highest] = contender.summary();
-        println!(
-            "| {} | {in_flight} | {threads} | {median:.0} | {lowest:.0} | {highest:.0} | {:.0} % | {:.2} |",
-            library.name(),
-            (highest - lowest) / median * 100.0,
-            median / baseline
-        );
-    }
+    println!("| in flight | {} | {} | ratio |", Library::Synod.name(), Library::Openraft.name());
+    println!("|---:|---:|---:|---:|\n{}\n", rows.join("\n"));
+    encoding::print_table();
     Ok(())
 }

@@ -76,7 +76,7 @@ async fn load<M: Member>(
     let share = in_flight.div_ceil(TASKS) as u64;
     let progress = Arc::new(Progress::default());
     let mut tasks = JoinSet::new();
-    for _ in 0..TASKS {
+    for _ in 0..TASKS.min(in_flight) {
         let (member, progress) = (member.clone(), progress.clone());
         tasks.spawn(async move {
             while !progress.is_stopping.load(Relaxed) {

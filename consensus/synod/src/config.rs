@@ -80,6 +80,8 @@ impl Config {
 
     /// Uses mutual TLS between the nodes, with these PEM files. The certificate must be valid for this node's host, as
     /// server and as client. Without TLS, anybody who can reach the port can change the state.
+    ///
+    /// It needs one of the cargo features `tls` (the default), `tls-ring` and `tls-aws-lc-rs`.
     pub fn tls(
         self,
         certificate: impl Into<PathBuf>,

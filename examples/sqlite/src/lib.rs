@@ -26,9 +26,9 @@ impl Database {
     pub fn open(directory: &Path) -> Result<Database, BoxError> {
         fs::create_dir_all(directory)?;
         let path = Arc::new(directory.join("state.db"));
-        let connection = Connection::open(&*path)?;
+        let mut connection = Connection::open(&*path)?;
         connection.execute_batch(SETUP)?;
-        sql::refuse_unstable_functions(&connection)?;
+        sql::restrict(&mut connection)?;
         Ok(Database { connection, path })
     }
 

@@ -23,7 +23,7 @@ async fn answer(node: &Node<Database>, line: &str) -> Result<String, BoxError> {
         [first, ..] if first.eq_ignore_ascii_case("select") => {
             let mut rows = Vec::new();
             node.read(|database| sql::query(&database.connection, line, &mut rows)).await??;
-            String::from_utf8(rows)?
+            String::from_utf8_lossy(&rows).replace('\n', "\\n")
         }
         _ => node.propose(line.to_owned()).await??.to_string(),
     })

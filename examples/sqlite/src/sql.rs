@@ -1,33 +1,35 @@
 //! Runs the users' SQL, and refuses what would differ between nodes.
 
-use std::io::Write;
+use std::{cell::Cell, io::Write};
 
-use rusqlite::hooks::{AuthAction::*, AuthContext, Authorization};
+use rusqlite::hooks::{AuthAction::*, AuthContext, Authorization::*};
 use rusqlite::{Connection, Error, ErrorCode::*, types::ValueRef};
 use synod::BoxError;
 
 const UNSTABLE: &str = "random randomblob date time datetime julianday unixepoch strftime timediff current_date \
     current_time current_timestamp changes total_changes last_insert_rowid sqlite_version sqlite_source_id";
 
-pub fn refuse_unstable_functions(db: &Connection) -> rusqlite::Result<()> {
+thread_local!(static IS_USER: Cell<bool> = const { Cell::new(false) });
+
+/// Keeps users away from the transaction, other databases, the node's tables, and those functions.
+pub fn restrict(db: &mut Connection) -> Result<(), Error> {
+    db.authorizer(Some(|context: AuthContext| match context.action {
+        _ if !IS_USER.get() => Allow,
+        Transaction { .. } | Savepoint { .. } | Attach { .. } | Pragma { .. } | Analyze { .. } => Deny,
+        Insert { .. } if context.database_name == Some("temp") => Deny,
+        action if format!("{action:?}").contains("table_name: \"synod_") => Deny,
+        _ => Allow,
+    }))?;
     UNSTABLE.split(' ').try_for_each(|name| {
         let refusal = move || Error::UserFunctionError(format!("{name} may differ between nodes").into());
         db.create_scalar_function(name, -1, Default::default(), move |_| Err::<i64, _>(refusal()))
     })
 }
 
-/// Keeps users away from the transaction, other databases, and the node's tables.
-fn as_user<R>(db: &Connection, work: impl FnOnce() -> R) -> R {
-    db.authorizer(Some(|context: AuthContext| match context.action {
-        Transaction { .. } | Savepoint { .. } | Attach { .. } | Pragma { .. } | Analyze { .. } => {
-            Authorization::Deny
-        }
-        Insert { .. } if context.database_name == Some("temp") => Authorization::Deny,
-        action if format!("{action:?}").contains("table_name: \"synod_") => Authorization::Deny,
-        _ => Authorization::Allow,
-    }));
+fn as_user<R>(work: impl FnOnce() -> R) -> R {
+    IS_USER.set(true);
     let result = work();
-    db.authorizer(None::<fn(AuthContext) -> Authorization>);
+    IS_USER.set(false);
     result
 }
 
@@ -35,7 +37,7 @@ fn as_user<R>(db: &Connection, work: impl FnOnce() -> R) -> R {
 pub fn execute(db: &Connection, sql: &str) -> Result<Result<u64, String>, BoxError> {
     let before = db.total_changes();
     db.execute_batch("SAVEPOINT command")?;
-    let outcome = as_user(db, || db.execute_batch(sql));
+    let outcome = as_user(|| db.execute_batch(sql));
     match outcome.as_ref().err().and_then(Error::sqlite_error_code) {
         None
         | Some(Unknown | ConstraintViolation | TypeMismatch | TooBig | AuthorizationForStatementDenied) => {}
@@ -53,18 +55,19 @@ pub fn execute(db: &Connection, sql: &str) -> Result<Result<u64, String>, BoxErr
 
 /// Writes the rows of a query, each in brackets.
 pub fn query(db: &Connection, sql: &str, out: &mut dyn Write) -> Result<(), BoxError> {
-    let mut statement =
-        Some(as_user(db, || db.prepare(sql))?).filter(|it| it.readonly()).ok_or("not a query")?;
+    let mut statement = Some(as_user(|| db.prepare(sql))?).filter(|it| it.readonly()).ok_or("not a query")?;
     let (columns, mut rows) = (statement.column_count(), statement.query([])?);
     while let Some(row) = rows.next()? {
-        let shown = (0..columns).map(|column| match row.get_ref_unwrap(column) {
-            ValueRef::Null => "NULL".to_owned(),
-            ValueRef::Integer(number) => number.to_string(),
-            ValueRef::Real(number) => format!("{number:?}"),
-            ValueRef::Text(text) => format!("{:?}", String::from_utf8_lossy(text)),
-            ValueRef::Blob(bytes) => format!("b\"{}\"", bytes.escape_ascii()),
-        });
-        write!(out, "[{}]", shown.collect::<Vec<_>>().join(", "))?;
+        for column in 0..columns {
+            out.write_all(if column == 0 { b"[" } else { b", " })?;
+            match row.get_ref(column)? {
+                ValueRef::Null => write!(out, "NULL"),
+                ValueRef::Integer(number) => write!(out, "{number}"),
+                ValueRef::Real(number) => write!(out, "{number:?}"),
+                ValueRef::Text(bytes) | ValueRef::Blob(bytes) => out.write_all(&[b"'", bytes, b"'"].concat()),
+            }?;
+        }
+        out.write_all(b"]")?;
     }
     Ok(())
 }

@@ -100,7 +100,7 @@ fn from_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {
         Err(error) => error.to_string(),
     };
     Err(undecodable::<T>(format!(
-        "{error} (data of Synod 0.2 has no field names, and needs the type as it was)"
+        "{error} (it is damaged, or is data of Synod 0.2, which needs the type as it was)"
     )))
 }
 

@@ -16,6 +16,7 @@ use super::panics;
 use super::report::{Failure, FailureKind, SEED_VARIABLE, Summary};
 use super::setup::Setup;
 use super::subject::MachineSubject;
+use crate::state::mutants::Mutant;
 
 /// The time after which a failure is not shrunk any further.
 const SHRINK_TIME_MAX: Duration = Duration::from_secs(10);
@@ -88,7 +89,7 @@ fn run_seed<F: Family>(
 /// Shrinks a failed run, and records it.
 fn investigate<F: Family>(setup: &Setup, seed: u64, options: &RunOptions, found: Violation) -> Failure {
     let start = Instant::now();
-    let has_time = || start.elapsed() < SHRINK_TIME_MAX;
+    let has_time = || start.elapsed() < SHRINK_TIME_MAX && !Mutant::ALL.iter().any(|mutant| mutant.is_on());
     let (shrunk, _) =
         panics::capture(|| shrink::shrink::<F, MachineSubject>(setup, seed, options, &found, has_time));
     let smallest = shrunk.expect(VALID).wishes;
@@ -110,7 +111,7 @@ fn investigate<F: Family>(setup: &Setup, seed: u64, options: &RunOptions, found:
     };
     let plan = swarm::draw::<F, MachineSubject>(seed, options).expect(VALID);
     let cluster =
-        format!("nodes: {}; kinds of faults: {}; fails at {:.1?}", plan.nodes, plan.faults, violation.at);
+        format!("nodes: {}; kinds of faults: {}; fails at {:?}", plan.nodes, plan.faults, violation.at);
     let kind = FailureKind::of(violation.property);
     let mut message = match kind {
         FailureKind::Protocol => format!("{} is violated: {}", violation.property, violation.what),

@@ -60,7 +60,7 @@ impl<P: Simulate> Family for Custom<P> {
 }
 
 macro_rules! built_in {
-    ($($protocol:ident $options:expr;)*) => { $(
+    ($($(#[$attribute:meta])? $protocol:ident $options:expr;)*) => { $(
         impl Simulate for $protocol {
             fn options(rng: &mut Rng) -> Self::Options {
                 Simulated::<Self>::options(rng)
@@ -70,8 +70,7 @@ macro_rules! built_in {
                 Simulated::<Self>::answer_within(options)
             }
 
-            // So that only a program that uses this protocol compiles its simulator.
-            #[inline]
+            $(#[$attribute])?
             fn simulate(campaign: &Campaign) -> Result<Summary, Failure> {
                 campaign::run::<Simulated<Self>>(campaign, &$options)
             }
@@ -79,9 +78,10 @@ macro_rules! built_in {
     )* };
 }
 
+// With `inline`, only a program that uses the protocol compiles its simulator.
 built_in! {
     Raft [];
-    MultiPaxos [];
-    Paxos [];
-    PrimaryBackup [("replication", "sync")];
+    #[inline] MultiPaxos [];
+    #[inline] Paxos [];
+    #[inline] PrimaryBackup [("replication", "sync")];
 }

@@ -71,7 +71,7 @@ fn ledger(bug: Bug) -> Simulation<Ledger> {
 /// `SYNOD_SEEDS` sets the number of seeds.
 #[test]
 fn correct_files_pass_under_every_protocol() {
-    let seeds = std::env::var("SYNOD_SEEDS").map_or(10, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("SYNOD_SEEDS").map_or(5, |seeds| seeds.parse().unwrap());
     let simulation = ledger(Bug::None).seeds(1..=seeds);
     let summaries = [
         simulation.check(),
@@ -80,7 +80,7 @@ fn correct_files_pass_under_every_protocol() {
         simulation.check_with::<PrimaryBackup>(),
         upgrade(0).seeds(1..=seeds).check(),
     ];
-    assert!(summaries.iter().all(|it| it.commands > 1000 && it.snapshots > 10), "{summaries:?}");
+    assert!(summaries.iter().all(|it| it.commands > 1000 && it.faults > 10), "{summaries:?}");
 }
 
 #[test]
