@@ -1,6 +1,7 @@
 //! What is known of a request for its client's account and for the log. It holds no value, password or token.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use smallvec::SmallVec;
 use synod_api::Method;
 use synod_net::Throttle;
 
@@ -15,8 +16,8 @@ const LOGGED_KEY_BYTES_MAX: usize = 256;
 pub(crate) struct Record {
     pub(crate) method: Method,
     pub(crate) origin: Origin,
-    /// A copy, because a slice would keep the connection's whole read buffer.
-    key: Box<[u8]>,
+    /// A copy, because a slice would keep the connection's whole read buffer. A short key needs no allocation.
+    key: SmallVec<[u8; 64]>,
     request_bytes: u32,
     pub(crate) response_bytes: u32,
 }
@@ -38,13 +39,13 @@ macro_rules! log {
 
 impl Record {
     pub(crate) fn new(method: Method, origin: Origin) -> Record {
-        Record { method, origin, key: Box::default(), request_bytes: 0, response_bytes: 0 }
+        Record { method, origin, key: SmallVec::new(), request_bytes: 0, response_bytes: 0 }
     }
 
     /// Notes the size and the first key of the request.
     pub(crate) fn received(&mut self, message: &[u8]) {
         let key = first_key(self.method, message).unwrap_or_default();
-        self.key = key[..key.len().min(LOGGED_KEY_BYTES_MAX)].into();
+        self.key = SmallVec::from_slice(&key[..key.len().min(LOGGED_KEY_BYTES_MAX)]);
         self.request_bytes = message.len() as u32;
     }
 

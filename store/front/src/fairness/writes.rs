@@ -138,6 +138,9 @@ impl<T> Admission<T> {
 
     /// The next write that waits no longer. Drops those whose client `is_gone`.
     pub fn decide(&mut self, is_gone: impl Fn(&T) -> bool) -> Option<Decision<T>> {
+        if self.queue.is_empty() {
+            return None;
+        }
         while self.work < self.window.size() {
             let (write, cost, since) = self.queue.pop()?;
             self.waiting -= 1;
