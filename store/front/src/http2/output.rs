@@ -36,6 +36,8 @@ pub(super) struct Output {
     pub(super) buffer: Buffer,
     /// The connection's send window.
     window: i64,
+    /// The part of it that new messages leave to queued streams, which would otherwise starve.
+    reserved: i64,
     /// Bytes of all DATA frames so far.
     pub(super) data_sent: u64,
     /// The largest frame that the peer accepts, with a limit of our own.
@@ -85,6 +87,7 @@ impl Output {
         Output {
             buffer: Buffer::default(),
             window: WINDOW,
+            reserved: 0,
             data_sent: 0,
             frame_max: PAYLOAD_MAX,
             stream_window: WINDOW,
@@ -144,6 +147,7 @@ impl Output {
     /// Handles a WINDOW_UPDATE for the connection; false if the window overflows.
     pub(super) fn widen(&mut self, increment: u32) -> bool {
         self.window += i64::from(increment);
+        self.reserved = if self.turns.is_empty() { 0 } else { self.window / 2 };
         self.window <= WINDOW_MAX
     }
 
@@ -187,8 +191,9 @@ impl Output {
     /// queued.
     fn has_room(&self, stream: &Stream, message: &[u8]) -> bool {
         let length = message.len() as i64;
+        let reserved = if self.turns.is_empty() { 0 } else { self.reserved };
         message.len() <= self.frame_max
-            && length <= self.window
+            && length <= self.window - reserved
             && length <= stream.sending.window
             && stream.sending.pieces.is_empty()
             && !self.is_full()
@@ -478,6 +483,19 @@ mod tests {
         let mut waiting = stream(WINDOW);
         output.push(&mut waiting, Piece::GrpcHead);
         assert!(!output.put_failure(5, &waiting, &status));
+    }
+
+    /// New responses pass one that waits for the connection's window, but leave it half of each update.
+    #[test]
+    fn a_queued_response_does_not_starve() {
+        let (mut output, mut waiting) = (Output::new(), stream(WINDOW));
+        output.window = 0;
+        output.push(&mut waiting, Piece::Data { bytes: vec![0; 50].into(), is_last: true });
+        output.queue(1, &mut waiting);
+        assert!(output.widen(100));
+        let passed = (3..).step_by(2).take_while(|id| output.put_unary(*id, &stream(WINDOW), &[0; 10]));
+        assert_eq!(passed.count(), 5);
+        assert!(matches!(output.take_turn(1, &mut waiting), WriteOutcome::Ended));
     }
 
     /// Data respects the stream's and the connection's window, and continues where it stopped.
