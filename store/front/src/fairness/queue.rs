@@ -60,7 +60,7 @@ impl<T> FairQueue<T> {
         self.space == 0
     }
 
-    pub(super) fn space(&self) -> usize {
+    pub(crate) fn space(&self) -> usize {
         self.space
     }
 
@@ -70,7 +70,7 @@ impl<T> FairQueue<T> {
     }
 
     /// Adds an item. Service is shared by `work`, and eviction goes by `space`.
-    pub(super) fn push_weighted(&mut self, flow: Flow, item: T, work: u32, space: u32) {
+    pub(crate) fn push_weighted(&mut self, flow: Flow, item: T, work: u32, space: u32) {
         assert!(work > 0 && space > 0, "every item counts");
         self.insert(0, flow, Entry { item, work, space });
     }

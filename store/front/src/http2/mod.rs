@@ -11,6 +11,7 @@
 //! | `answers` | responses, queued while flow control blocks them |
 //! | `stream` | the state of a stream |
 //! | `request` | header blocks to calls, with a cache |
+//! | `arrivals` | unary calls that wait for their start |
 //! | `calls` | unary calls in flight |
 //! | `deadlines` | their deadlines, with one timer |
 //! | `upload` | request bodies that are read piece by piece |
@@ -30,6 +31,7 @@
 //! Priorities, which RFC 9113 deprecates, and server push are not implemented.
 
 mod answers;
+mod arrivals;
 mod buffer;
 mod calls;
 mod closing;
@@ -63,6 +65,7 @@ use http::Response;
 use http_body::{Body as HttpBody, Frame};
 use tokio::sync::watch;
 
+use self::arrivals::{Arrival, Arrivals};
 use self::calls::Calls;
 use self::closing::{Closing, LINGER_MAX};
 use self::connection::{Connection, Fault, Job};
@@ -90,6 +93,9 @@ const BEGUN_MAX: usize = 256;
 
 /// The time for starting calls in a row, because a large transaction takes a hundred times as long to decode as a put.
 const BEGINNING_MAX: Duration = Duration::from_millis(2);
+
+/// The time for reading ahead in a row, on a connection whose calls arrive faster than it starts them.
+const READING_AHEAD_MAX: Duration = Duration::from_millis(2);
 
 /// The time for polling calls in a row before the connection yields, checked after every few, because a range can take
 /// a thousand times as long as a single key.
@@ -128,6 +134,8 @@ pub(crate) async fn serve<B: Backend>(
         remote,
         calls: Calls::new(&front.service, connection.completions.clone()),
         connection,
+        arrivals: Arrivals::new(&front.service.read_ahead),
+        is_behind: false,
         routed: FuturesUnordered::new(),
         bodies: FuturesUnordered::new(),
         asked: false,
@@ -159,12 +167,22 @@ enum Pause {
     Busy,
 }
 
+/// When the unary calls of a read start.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Start {
+    Now,
+    InTurn,
+}
+
 /// A connection and its pending futures.
 struct Driver<'a, B> {
     front: &'a Arc<Front<B>>,
     remote: Arc<Remote>,
     connection: Connection,
     calls: Calls<'a, B>,
+    arrivals: Arrivals<'a>,
+    /// Whether the last poll ran out of time.
+    is_behind: bool,
     routed: FuturesUnordered<Routed>,
     bodies: FuturesUnordered<Abortable<NextFrame>>,
     /// Whether there are bodies that have not been polled yet.
@@ -211,11 +229,21 @@ impl<B: Backend> Driver<'_, B> {
             // Polled again to register the waker for the next tick.
             let _ = self.tick.poll_tick(context);
         }
+        if std::mem::take(&mut self.is_behind) || !self.arrivals.is_empty() {
+            self.read_ahead(socket, context)?;
+        }
         let mut begun = 0;
         let started = Instant::now();
         for _ in 0..ROUNDS_MAX {
-            let arrived = self.connection.poll_read(socket, context)?;
-            begun += self.begin_jobs();
+            let was_full = self.connection.output.is_full();
+            let arrived = if self.arrivals.is_empty() {
+                let arrived = self.connection.poll_read(socket, context)?;
+                begun += self.begin_jobs(Start::Now);
+                arrived
+            } else {
+                begun += self.begin_arrivals(started + BEGINNING_MAX);
+                !was_full
+            };
             let (answered, late) = self.poll_answers(context);
             self.connection.give_back_windows();
             self.carry_events(context);
@@ -227,18 +255,19 @@ impl<B: Backend> Driver<'_, B> {
             }
             // While the peer does not read, this is pending; other events still wake the task.
             let flushed = self.connection.buffer().poll_flush(socket, context)?;
-            if self.connection.is_finished() && self.calls.len() == 0 {
+            if self.is_finished() {
                 return flushed.map(|()| Ok(Pause::Done));
             }
-            if late || begun >= BEGUN_MAX || (arrived && started.elapsed() > BEGINNING_MAX) {
+            self.is_behind = late || (arrived && started.elapsed() > BEGINNING_MAX);
+            if self.is_behind || begun >= BEGUN_MAX {
                 break;
             }
             if flushed.is_ready() && !self.connection.ready.is_empty() {
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            // New bodies, and streams with room since the last write, have registered no waker.
-            let goes_on = self.asked || (flushed.is_ready() && self.connection.has_turns());
+            // New bodies, and streams and requests with room since the last write, have registered no waker.
+            let goes_on = self.asked || (flushed.is_ready() && (was_full || self.connection.has_turns()));
             if !arrived && !answered && !goes_on {
                 return Poll::Pending;
             }
@@ -278,26 +307,60 @@ impl<B: Backend> Driver<'_, B> {
         }
     }
 
-    /// Starts the requested calls; returns their number.
-    fn begin_jobs(&mut self) -> usize {
+    /// Empties the socket into `arrivals`, as far as time and memory allow.
+    fn read_ahead(&mut self, socket: &mut impl Stream, context: &mut Context<'_>) -> Result<(), Fault> {
+        let until = Instant::now() + READING_AHEAD_MAX;
+        while self.arrivals.has_room()
+            && Instant::now() < until
+            && self.connection.poll_read(socket, context)?
+        {
+            self.begin_jobs(Start::InTurn);
+        }
+        Ok(())
+    }
+
+    /// Starts calls that were read ahead; returns the number of those that are now in flight.
+    fn begin_arrivals(&mut self, until: Instant) -> usize {
+        let before = self.calls.len();
+        while !self.connection.output.is_full()
+            && let Some(arrival) = self.arrivals.pop()
+        {
+            // Otherwise its client has reset the stream.
+            if self.connection.streams.contains_key(&arrival.stream) {
+                self.begin_call(arrival);
+            }
+            if self.calls.len() - before >= BEGUN_MAX || Instant::now() > until {
+                break;
+            }
+        }
+        self.calls.len() - before
+    }
+
+    fn begin_call(&mut self, Arrival { stream, call, message, at }: Arrival) {
+        if self.connection.is_hoarding() {
+            let status = status::not_begun();
+            self.front.service.metrics().start_call(call.method, &call.metadata).end(status.code);
+            self.connection.answer(stream, Err(status));
+        } else if let Some((_, answer)) = self.calls.begin(stream, call, message, at) {
+            self.connection.answer(stream, answer);
+        }
+    }
+
+    /// Starts or queues the requested calls; returns their number.
+    fn begin_jobs(&mut self, start: Start) -> usize {
         if self.connection.jobs.is_empty() {
             return 0;
         }
         let mut jobs = std::mem::take(&mut self.connection.jobs);
-        let (count, now) = (jobs.len(), tokio::time::Instant::now());
+        let (count, at) = (jobs.len(), tokio::time::Instant::now());
         let messages = self.connection.take_messages();
         for job in jobs.drain(..) {
             match job {
-                Job::Call(stream, call, _) if self.connection.is_hoarding() => {
-                    let status = status::not_begun();
-                    self.front.service.metrics().start_call(call.method, &call.metadata).end(status.code);
-                    self.connection.answer(stream, Err(status));
+                Job::Call(stream, call, message) if start == Start::Now => {
+                    self.begin_call(Arrival { stream, call, message: message.within(&messages), at });
                 }
                 Job::Call(stream, call, message) => {
-                    if let Some((_, answer)) = self.calls.begin(stream, call, message.within(&messages), now)
-                    {
-                        self.connection.answer(stream, answer);
-                    }
+                    self.arrivals.push(Arrival { stream, call, message: message.detached(&messages), at });
                 }
                 Job::Route(stream, mut request, abort) => {
                     request.extensions_mut().insert(self.remote.clone());
@@ -314,7 +377,12 @@ impl<B: Backend> Driver<'_, B> {
     /// Whether the connection has ended, and all its output is written.
     fn is_done(&mut self) -> bool {
         let is_flushed = self.connection.buffer().len() == 0 && !self.connection.buffer().is_stuck();
-        is_flushed && self.connection.is_finished() && self.calls.len() == 0
+        is_flushed && self.is_finished()
+    }
+
+    /// Whether only the flush of the output remains.
+    fn is_finished(&self) -> bool {
+        self.connection.is_finished() && self.calls.len() == 0 && self.arrivals.is_empty()
     }
 
     /// Polls pending calls; whether any was ready, and whether the time limit ended the loop.

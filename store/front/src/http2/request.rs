@@ -36,6 +36,8 @@ pub(super) struct Call {
     pub timeout: Option<Duration>,
     /// What is still to come of the `content-length`.
     pub length: Option<u64>,
+    /// The uncompressed size of its headers, which bounds the memory of `metadata`.
+    pub header_bytes: u32,
 }
 
 impl Call {
@@ -151,11 +153,12 @@ impl Reader {
         if lengths > 0 && length.is_none() {
             return Ok(RequestKind::Malformed);
         }
-        let Some(call) = self.call(&request, length) else {
+        let header_bytes = fields.iter().map(Field::size).sum::<usize>();
+        let Some(call) = self.call(&request, length, header_bytes as u32) else {
             return Ok(RequestKind::Plain(Box::new(request), length));
         };
         // A call with a span is never sent again.
-        if call.metadata.parent.is_some() || fields.iter().map(Field::size).sum::<usize>() > KNOWN_BYTES_MAX {
+        if call.metadata.parent.is_some() || header_bytes > KNOWN_BYTES_MAX {
             return Ok(RequestKind::Call(call));
         }
         if self.known.len() == KNOWN_MAX {
@@ -191,7 +194,7 @@ impl Reader {
     }
 
     /// The request as a call for the fast path; `None` if anything about it is unusual.
-    fn call(&self, request: &Request<()>, length: Option<u64>) -> Option<Call> {
+    fn call(&self, request: &Request<()>, length: Option<u64>, header_bytes: u32) -> Option<Call> {
         if !self.scope.has_calls() || request.method() != http::Method::POST || !grpc::is_grpc(request) {
             return None;
         }
@@ -204,7 +207,7 @@ impl Reader {
         // A call without a time limit must be cancelled when its client disconnects, which the fast path does not do.
         let short = identity && plain && method.shape() == Shape::Unary && !method.waits_for_others();
         let timeout = metadata.timeout.take();
-        short.then(|| Call { method, metadata: Arc::new(metadata), timeout, length })
+        short.then(|| Call { method, metadata: Arc::new(metadata), timeout, length, header_bytes })
     }
 }
 

@@ -88,6 +88,14 @@ pub(super) enum Message {
 }
 
 impl Message {
+    /// The message in a buffer of its own.
+    pub(super) fn detached(self, messages: &Bytes) -> Bytes {
+        match self {
+            Message::Among(place) => Bytes::copy_from_slice(&messages[place]),
+            Message::Apart(message) => message,
+        }
+    }
+
     /// The message as a slice of the shared buffer, which it keeps alive: for short use only.
     pub(super) fn within(self, messages: &Bytes) -> Bytes {
         match self {

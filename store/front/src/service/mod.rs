@@ -22,7 +22,7 @@ pub mod usage;
 pub(crate) mod watch;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -55,7 +55,7 @@ use crate::status::{self, Code, Status};
 const BROAD_MAX: usize = 2;
 
 /// Connections with a backlog that run in one iteration of the event loop; further ones wait for their turn.
-const BUSY_CONNECTIONS_MAX: usize = 2;
+const BUSY_CONNECTIONS_MAX: usize = 1;
 
 /// The services of one member.
 pub struct Service<B> {
@@ -67,6 +67,8 @@ pub struct Service<B> {
     /// The reads in flight.
     reads: ReadAdmission,
     pub(crate) busy_connections: Turns,
+    /// Bytes of calls that connections have read and not started.
+    pub(crate) read_ahead: AtomicUsize,
     pub(crate) clients: Arc<ClientTable>,
     /// Permits for ranges over many keys.
     broad: Turns,
@@ -107,6 +109,7 @@ impl<B: Backend> Service<B> {
             backlog: Arc::new(MemoryBudget::new(ANSWERS_BYTES_MAX)),
             reads: ReadAdmission::default(),
             busy_connections: Turns::new(BUSY_CONNECTIONS_MAX),
+            read_ahead: AtomicUsize::new(0),
             clients: ClientTable::new(),
             broad: Turns::new(BROAD_MAX),
             usage_scans: Semaphore::new(usage::USAGE_SCANS_MAX),

@@ -456,3 +456,21 @@ async fn deadlines_are_honoured() {
     let nonsense = grpc.with(Method::Put, &[("grpc-timeout", "soon")], &put("a", "b")).await;
     assert_eq!(nonsense.failed().0, 3);
 }
+
+/// Each call of a burst that takes long to decode, so that the connection reads ahead, is applied once.
+#[tokio::test]
+async fn a_burst_of_large_transactions_is_served() {
+    let (_served, grpc) = Grpc::start().await;
+    let txn = |number: i64| {
+        let request =
+            |key| pb::request_op::Request::RequestPut(put(&format!("/{}/{key}", number % 3), "value"));
+        let success = (0..128).map(|key| pb::RequestOp { request: Some(request(key)) }).collect();
+        pb::TxnRequest { success, ..Default::default() }
+    };
+    let burst: Vec<_> = (0..300).map(txn).collect();
+    let ended = futures_util::future::join_all(burst.iter().map(|txn| grpc.call(Method::Txn, txn))).await;
+    let mut revisions: Vec<_> =
+        ended.iter().map(|call| call.one::<pb::TxnResponse>().header.unwrap().revision).collect();
+    revisions.sort_unstable();
+    assert_eq!(revisions, Vec::from_iter(2..302));
+}
