@@ -25,8 +25,6 @@ const (
 	timeout = 5 * time.Second
 	// A flood sends no more while so many of its requests are open.
 	openMax = 20_000
-	// Single puts cost the client more than the server, so it could not overload one on the same machine.
-	putsPerRequest = 128
 )
 
 type result struct {
@@ -42,6 +40,8 @@ func main() {
 	connections := flag.Int("connections", 1, "connections of the flood")
 	rate := flag.Float64("rate", 0, "transactions per second of the flood")
 	open := flag.Int64("open", openMax, "the most open transactions")
+	// Single puts cost the client more than the server, so it could not overload one on the same machine.
+	puts := flag.Int("puts", 512, "puts in each transaction")
 	quietKey := flag.String("quiet", "", "the key of the quiet client, if there is one")
 	flag.Parse()
 	clients := make([]*clientv3.Client, *connections)
@@ -55,7 +55,7 @@ func main() {
 		both.Go(func() { quiet(clients[0], *quietKey, *duration, &outcome) })
 	}
 	if *rate > 0 {
-		outcome.Sent, outcome.Served = flood(clients, *rate, *open, *duration)
+		outcome.Sent, outcome.Served = flood(clients, encodedTransaction(*puts), *rate, *open, *duration)
 	}
 	both.Wait()
 	must(os.Stdout.Write(must(json.Marshal(outcome))))
@@ -69,9 +69,9 @@ func must[T any](value T, err error) T {
 }
 
 // encodedTransaction holds its bytes as unknown fields, so that sending it only copies them.
-func encodedTransaction() proto.Message {
+func encodedTransaction(puts int) proto.Message {
 	var txn pb.TxnRequest
-	for i := range putsPerRequest {
+	for i := range puts {
 		put := &pb.PutRequest{Key: fmt.Appendf(nil, "/registry/events/%d", i), Value: []byte("value")}
 		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 	}
@@ -81,8 +81,7 @@ func encodedTransaction() proto.Message {
 }
 
 // flood sends at a rate, whatever the responses are. It returns the numbers of sent and of successful requests.
-func flood(clients []*clientv3.Client, rate float64, openLimit int64, duration time.Duration) (int64, int64) {
-	request := encodedTransaction()
+func flood(clients []*clientv3.Client, request proto.Message, rate float64, openLimit int64, duration time.Duration) (int64, int64) {
 	var sent int64
 	var open, served atomic.Int64
 	for start := time.Now(); time.Since(start) < duration; time.Sleep(time.Millisecond) {
