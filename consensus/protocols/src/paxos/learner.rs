@@ -33,6 +33,9 @@ pub(super) struct LearnerState {
     stalled_at: Option<Time>,
     /// The number of such attempts without success, each of which doubles the delay.
     stalls: u32,
+    /// How often this replica has taken over open slots while only no-ops were decided. If that repeats, it preempts
+    /// proposers that are slow and not dead.
+    takeovers: u32,
 }
 
 /// The known state of another replica.
@@ -44,6 +47,9 @@ pub(super) struct PeerState {
 
 /// The number of times that the delay doubles.
 const STALLS_MAX: u32 = 4;
+
+/// The number of times that the delay doubles while replicas keep preempting each other.
+const TAKEOVERS_MAX: u32 = 8;
 
 /// The number of chosen slots that wait for another record.
 const UNRECORDED_MAX: usize = 256;
@@ -59,6 +65,7 @@ impl LearnerState {
             // Slots that were open before the restart are taken up at once.
             stalled_at: Some(now),
             stalls: 0,
+            takeovers: 0,
         }
     }
 
@@ -119,6 +126,9 @@ impl Paxos {
         while let Some(value) = self.slots.chosen(self.decided.next()) {
             let slot = self.decided.next();
             self.settings.decide(slot, value);
+            if !matches!(value, Value::Batch(batch) if batch.is_empty()) {
+                self.learning.takeovers = 0;
+            }
             self.decided = slot;
             self.learning.stalled_at = None;
             self.learning.stalls = 0;
@@ -260,10 +270,12 @@ impl Paxos {
             self.refuse_old_reads(out);
         }
         if !self.is_stalled() {
+            self.learning.takeovers = 0;
             self.learning.stalled_at = None;
             return;
         }
-        let patience = self.options.patience * (1 << self.learning.stalls.min(STALLS_MAX));
+        let doublings = self.learning.stalls.min(STALLS_MAX).max(self.learning.takeovers);
+        let patience = self.options.patience * (1 << doublings);
         let jitter = self.options.jitter;
         let rng = &mut self.rng;
         let mut next = || now + if jitter { rng.span(patience, patience * 2) } else { patience };
@@ -271,7 +283,11 @@ impl Paxos {
         if due + self.slack <= now {
             self.learning.stalled_at = Some(next());
             self.learning.stalls += 1;
+            let attempts = self.attempts.len();
             self.take_up(out);
+            if self.attempts.len() > attempts {
+                self.learning.takeovers = (self.learning.takeovers + 1).min(TAKEOVERS_MAX);
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use synod_sim::disk::Call;
 use synod_sim::sweep::Proceed;
 use synod_sim::trace::Recorder;
-use synod_store_sim::protocols::{self, BACKUP, MULTIPAXOS, PBFT, RAFT, Simulator};
+use synod_store_sim::protocols::{self, BACKUP, MULTIPAXOS, PAXOS, PBFT, RAFT, Simulator};
 
 use crate::run_options;
 
@@ -85,6 +85,9 @@ fn what_broke_once_stays_whole() {
     sweep(BACKUP, "all", 554..555, 40);
     // Only the sender of a snapshot could confirm the decisions after it.
     sweep(PBFT, "all", 6..7, 15);
+    // Replicas took over the slots of a slow proposer, and of each other, before any round could end.
+    sweep(PAXOS, "delay,slow-disk", 1207..1208, 1);
+    sweep(PAXOS, "delay,slow-disk", 1268..1269, 1);
 }
 
 /// Wiped members get their votes back by themselves, through crashes, partitions and further wipes.
