@@ -89,6 +89,11 @@ _release commit program="synod" directory="cli":
 bench-library *args:
     cargo run --release --manifest-path bench/library/Cargo.toml --target-dir target -- {{args}}
 
+# The SQLite example with 5 GB of data, and under kill -9; needs 35 GB in TMPDIR.
+sqlite *flags:
+    cargo build --release --package replicated-sqlite
+    bench/sqlite target/release/replicated-sqlite {{flags}}
+
 # Messages, bytes and syncs for each decision, for every protocol.
 messages:
     cargo run --release -- simulate messages
