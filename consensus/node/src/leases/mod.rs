@@ -75,6 +75,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
             leads && !was_leading
         });
+        // A deposed leader refuses its waiting renewals at once, so that they reach its successor.
+        self.is_flush_due |= !leads && self.leasing.sharing.has_unnoted();
         if !leads || is_promoted == Some(true) {
             self.seen.inherited = leads.then_some(self.seen.last);
         }

@@ -54,6 +54,10 @@ impl Sharing {
     pub(super) fn is_surveying(&self) -> bool {
         self.survey.is_some()
     }
+
+    pub(super) fn has_unnoted(&self) -> bool {
+        !self.unnoted.is_empty()
+    }
 }
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {

@@ -88,6 +88,8 @@ fn what_broke_once_stays_whole() {
     // Replicas took over the slots of a slow proposer, and of each other, before any round could end.
     sweep(PAXOS, "delay,slow-disk", 1207..1208, 1);
     sweep(PAXOS, "delay,slow-disk", 1268..1269, 1);
+    // A deposed leader refused its waiting lease renewals only with its next input.
+    sweep(RAFT, "partition,power,read-error,nearly-full", 6849..6850, 3);
 }
 
 /// Wiped members get their votes back by themselves, through crashes, partitions and further wipes.
