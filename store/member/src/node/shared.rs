@@ -1,6 +1,6 @@
 //! What the node's task and the services share.
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use synod::engine::Engine;
