@@ -246,9 +246,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 node.disk.arm(trap);
             }
             Fault::CrashAtSend { side, packets, skip, loss, down, .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || {
-                    words::last_packet(packets, skip.into())
-                });
+                self.fault(Some(id), kind, FaultDuration::AMoment, || words::last_packet(packets, skip));
                 let node = self.node(id);
                 node.end.down = down;
                 node.sends_left = Some(Sends { side, packets, skip, loss });
