@@ -124,7 +124,11 @@ struct View {
 
 impl StateView for View {
     fn write_to(&mut self, out: &mut dyn Write) -> Result<(), BoxError> {
-        io::copy(&mut File::open(&*self.path)?, out)?;
+        let (database, log) = (File::open(&*self.path)?, File::open(self.path.with_extension("db-wal"))?);
+        while io::copy(&mut (&database).take(8 << 20), out)? > 0 {
+            // Otherwise the checkpoint below would sync all of it at once, and stall the disk.
+            log.sync_data()?;
+        }
         // SQLite's log has grown meanwhile; otherwise the next command would wait for this.
         Ok(self.reader.execute_batch("COMMIT; PRAGMA wal_checkpoint(PASSIVE)")?)
     }

@@ -8,6 +8,7 @@
 
 pub mod http2;
 pub mod importers;
+pub mod library;
 pub mod messages;
 pub mod storage;
 

@@ -191,6 +191,11 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         if has_bytes { self.byte_list(visitor) } else { self.deserialize_any(visitor) }
     }
 
+    #[inline]
+    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Error> {
+        if self.skip(tag::BYTE_LIST) { self.byte_list(visitor) } else { self.deserialize_any(visitor) }
+    }
+
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         name: &'static str,
@@ -211,7 +216,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct tuple
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct
         tuple_struct map identifier ignored_any
     }
 }

@@ -224,9 +224,24 @@ impl<'a> ser::Serializer for &'a mut Writer {
             return self.collect(tag::LIST, items, |item, writer| item.serialize(writer));
         }
         let mut list = self.serialize_seq(None)?;
-        items.into_iter().try_for_each(|item| list.push(&item))?;
+        if is_byte::<I::Item>() {
+            list.writer.out.extend(items.into_iter().map(|item| byte_of(&item)));
+        } else {
+            items.into_iter().try_for_each(|item| list.push(&item))?;
+        }
         list.finish()
     }
+}
+
+/// A shortcut that the compiler decides. Other types that serialize as `u8` give the same bytes, more slowly.
+#[inline]
+fn is_byte<T: ?Sized>() -> bool {
+    matches!(std::any::type_name::<T>(), "u8" | "&u8")
+}
+
+#[inline]
+fn byte_of<T: Serialize + ?Sized>(byte: &T) -> u8 {
+    postcard::to_slice(byte, &mut [0]).expect("it is one byte")[0]
 }
 
 /// A list that is being written. While all its items are `u8`, they have no tags.
@@ -239,6 +254,9 @@ pub(super) struct List<'a> {
 impl List<'_> {
     #[inline]
     fn push<T: Serialize + ?Sized>(&mut self, item: &T) -> Written {
+        if is_byte::<T>() && self.has_only_bytes {
+            return self.writer.byte(byte_of(item));
+        }
         let at = self.writer.out.len();
         item.serialize(&mut *self.writer)?;
         match &mut self.writer.out[at..] {

@@ -75,8 +75,10 @@ impl GroupBuilder {
     }
 
     pub(crate) fn push(&mut self, id: Option<RequestId>, command: &[u8]) {
-        let mut room = [0; 32];
-        self.body.extend_from_slice(postcard::to_slice(&(id, command.len()), &mut room).expect("it fits"));
+        match (id, command.len()) {
+            (None, short @ ..0x80) => self.body.extend_from_slice(&[0, short as u8]),
+            head => self.body.extend_from_slice(postcard::to_slice(&head, &mut [0; 32]).expect("it fits")),
+        }
         self.body.extend_from_slice(command);
         self.count += 1;
     }

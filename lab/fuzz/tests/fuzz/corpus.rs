@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use synod_check::formats::{Format, Reader};
 use synod_core::Rng;
-use synod_fuzz::{Entry, backup, front, http2, importers, messages, nodes, storage};
+use synod_fuzz::{Entry, backup, front, http2, importers, library, messages, nodes, storage};
 
 /// Mutations of each seed; `just fuzz` runs more.
 const MUTATIONS: u64 = if cfg!(debug_assertions) { 100 } else { 3000 };
@@ -20,7 +20,8 @@ const STORAGE: [(&str, Entry); 4] = [
     ("backup", backup::object),
 ];
 
-const MESSAGES: [(&str, Entry); 6] = [
+const MESSAGES: [(&str, Entry); 7] = [
+    ("encoding", library::encoding),
     ("packet", messages::packet),
     ("record", messages::record),
     ("op", messages::op),
