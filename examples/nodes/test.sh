@@ -4,7 +4,7 @@
 #   test.sh SYNOD correct [FILTER]   each correct node, 100 seeds under all faults
 set -euo pipefail
 synod=${1:?the synod program} mode=${2:?bugs or correct} filter=${3:-}
-here=$(dirname "$0") store=$(mktemp -d) failed=0
+here=$(dirname "$0") store=$(mktemp -d) runs=0 failed=0
 trap 'rm -rf "$store"' EXIT
 
 # Arguments: expected exit status, workload, node, faults, and the bug or further flags.
@@ -15,7 +15,8 @@ run() {
     --recovery-time 3 --seed 1 --seeds 100 --store "$store" "${@:5}" >"$store/output" || status=$?
   echo "$3 ${5:-} ($2, $4): $((SECONDS - start)) s; $(grep '^100 seeds' "$store/output" | sed 's/\. Seed.*//; s/ (--keep.*//')"
   grep '^Invalid' "$store/output" | cut -c1-120 | sed 's/^/  /' || true
-  [ "$status" = "$1" ] || { failed=1; tail -n 30 "$store/output"; }
+  runs=$((runs + 1))
+  [ "$status" = "$1" ] || { failed=$((failed + 1)); tail -n 30 "$store/output"; }
 }
 
 # Raft needs time for several elections, and clients that are not all waiting for an isolated leader.
@@ -50,4 +51,5 @@ case $mode in
     ;;
   *) echo "unknown mode $mode; use bugs or correct" >&2; exit 2 ;;
 esac
-exit $failed
+echo "$((runs - failed)) of $runs as expected"
+[ $failed = 0 ]

@@ -28,6 +28,7 @@ experiment() {
   seq "$4" | xargs -P "${JOBS:-2}" -I{} bash -c 'seed "$@"' - "$1" {} --server "$here/$5.yaml" "${@:6}" >"$scratch/results"
   count() { grep -c "$1" "$scratch/results" || true; }
   echo "| $1 | $(count valid) | $(count violation) | $(count other) | $(sort -n "$scratch/results" | tail -n 1 | cut -d' ' -f1) s |"
+  echo "$1: $2 in $(count "$2") of $4 seeds, expected in at least $3" >&2
   [ "$(count "$2")" -ge "$3" ] || failed=1
 }
 
