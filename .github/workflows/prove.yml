@@ -1,0 +1,39 @@
+name: Prove
+
+on:
+  schedule:
+    - cron: "17 1 * * 6"
+  workflow_dispatch:
+    inputs:
+      parts:
+        description: Parts or groups; all if empty
+
+permissions:
+  contents: read
+
+concurrency: prove
+
+jobs:
+  prove:
+    # The checks need root, an idle machine and more time than a hosted runner gives: see prove/README.md.
+    runs-on: [self-hosted, prove]
+    timeout-minutes: 1440
+    env:
+      PARTS: ${{ inputs.parts }}
+      SYNOD_ETCD: ${{ vars.SYNOD_ETCD }}
+      SYNOD_ETCD_3_4_SUITE: ${{ vars.SYNOD_ETCD_3_4_SUITE }}
+      SYNOD_NATS: ${{ vars.SYNOD_NATS }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrades build earlier commits.
+          fetch-depth: 0
+      - run: python3 -m prove $PARTS
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: evidence
+          path: |
+            docs/evidence
+            docs/figures.md
+            target/prove/logs

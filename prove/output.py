@@ -1,0 +1,44 @@
+"""Takes a part's result, the figures of its goals and its section of a page from the command's output."""
+
+import re
+from itertools import groupby
+
+from .register import Failure, Goal, Part
+
+
+def result(part: Part, output: str) -> str:
+    return "; ".join(" ".join(match.split()) for match in re.findall(part.result, output, re.MULTILINE))
+
+
+def check(goal: Goal, output: str) -> None:
+    figures = re.findall(goal.pattern, output, re.MULTILINE)
+    if not figures:
+        raise Failure(f"the output has no figure for the goal ({goal})")
+    for figure in figures:
+        try:
+            value = float(figure.replace(",", ""))
+        except ValueError:
+            raise Failure(f"{figure} is no number ({goal})") from None
+        is_high_enough = goal.at_least is None or value >= goal.at_least
+        is_low_enough = goal.at_most is None or value <= goal.at_most
+        if not (is_high_enough and is_low_enough):
+            raise Failure(f"{figure} misses the goal ({goal})")
+
+
+def markers(part: Part) -> tuple[str, str]:
+    return f"<!-- just prove {part.name} -->", f"<!-- end of {part.name} -->"
+
+
+def with_section(part: Part, page: str, output: str) -> str:
+    """The page with the selected lines between the part's markers: rows as a table, and other lines verbatim."""
+    begin, end = markers(part)
+    head, _, rest = page.partition(begin)
+    _, found, tail = rest.partition(end)
+    if not found:
+        raise Failure(f"{part.section} lacks the markers of {part.name}")
+    lines = [line for line in output.splitlines() if re.search(part.section_lines, line)]
+    if not lines:
+        raise Failure(f"the output has no lines for {part.section}")
+    runs = groupby(lines, lambda line: line.startswith("|"))
+    blocks = ["\n".join(run if is_table else ["```text", *run, "```"]) for is_table, run in runs]
+    return head + "\n\n".join([begin, *blocks, end]) + tail

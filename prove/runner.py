@@ -1,0 +1,91 @@
+"""Runs parts one after another, and decides whether each has passed."""
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+from pathlib import Path
+
+from . import index, output, records, shell
+from .checkout import Checkout
+from .needs import Provider, is_prebuilt
+from .records import Record
+from .register import Failure, Part
+
+
+@contextmanager
+def restored(pages: list[Path]) -> Iterator[None]:
+    saved = {page: page.read_bytes() for page in pages if page.exists()}
+    try:
+        yield
+    finally:
+        for page in pages:
+            if page in saved:
+                page.write_bytes(saved[page])
+            else:
+                page.unlink(missing_ok=True)
+
+
+def modified(page: Path) -> int:
+    return page.stat().st_mtime_ns if page.exists() else 0
+
+
+def is_trial(part: Part) -> bool:
+    return any(map(is_prebuilt, part.needs))
+
+
+class Runner:
+    """One run, on the code as it was at the start: builds are not repeated."""
+
+    def __init__(self, root: Path, parts: list[Part]) -> None:
+        self.root = root
+        self.parts = parts
+        self.checkout = Checkout(root)
+        self.provider = Provider(root)
+
+    def has_passed(self, part: Part) -> bool:
+        return not is_trial(part) and records.status(part, records.load(self.root), self.checkout) == "passed"
+
+    def run(self, part: Part) -> bool:
+        log = self.provider.logs / f"{part.name}.log"
+        log.write_text("")
+        print(f"{part.name}: running; output in {log}", flush=True)
+        record = Record(self.checkout.commit, self.checkout.fingerprint(part))
+        with restored([self.root / page for page in part.outputs]) if is_trial(part) else nullcontext():
+            try:
+                self.check(part, log, record)
+            except Failure as failure:
+                record.failure = str(failure)
+                for line in log.read_text(errors="replace").splitlines()[-15:]:
+                    print(f"    {line}")
+        outcome = f"FAILED: {record.failure}" if record.failure else f"passed in {record.seconds} s"
+        print(": ".join(filter(None, [part.name, outcome, record.result])), flush=True)
+        if is_trial(part):
+            print(f"{part.name}: not recorded, because a prebuilt program was used", flush=True)
+        elif Checkout(self.root).fingerprint(part) != record.fingerprint:
+            raise Failure(f"the code changed during the run, so {part.name} is not recorded; run it again")
+        else:
+            index.update(self.root, self.parts, {part.name: record})
+        return not record.failure
+
+    def check(self, part: Part, log: Path, record: Record) -> None:
+        environment = self.provider.provide(part, log)
+        before = {page: modified(self.root / page) for page in part.pages}
+        # The output of builds is no result.
+        offset = log.stat().st_size
+        began = time.monotonic()
+        try:
+            shell.run(part.command, self.root, environment, log, part.minutes)
+        finally:
+            text = log.read_bytes()[offset:].decode(errors="replace")
+            text = text.replace(str(self.provider.target), "target").replace(f"{self.root}/", "")
+            record.seconds = round(time.monotonic() - began)
+            record.result = output.result(part, text)
+        if not record.result:
+            raise Failure("the output has no result")
+        if stale := [page for page in part.pages if modified(self.root / page) <= before[page]]:
+            raise Failure(f"the command did not write {', '.join(stale)}")
+        if part.section:
+            path = self.root / part.section
+            path.write_text(output.with_section(part, path.read_text(), text))
+        for goal in part.goals:
+            output.check(goal, text)

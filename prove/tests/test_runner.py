@@ -1,0 +1,144 @@
+"""The runner as a user sees it, in a temporary repository with a register of its own."""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+from prove.checkout import git
+from prove.index import INDEX
+from prove.register import REGISTER
+
+PAGE = "docs/evidence/page.txt"
+NEEDS = """
+[need]
+build = { command = "echo build >>target/ran; echo got 0 | tee target/program", variable = "PROGRAM", path = "program" }
+broken = { command = "echo broken >>target/ran; false" }
+peer = { variable = "PEER", files = ["server"], help = "PEER names a directory" }
+"""
+
+
+def part(name: str, command: str = "echo got 7", **keys: object) -> str:
+    table = {"name": name, "groups": ["all"], "claim": "It holds.", "minutes": 1, "result": r"got \d+"} | keys
+    table["command"] = f'echo {name} >>"$TARGET/ran"; {command}'
+    return "[[part]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in table.items())
+
+
+class RunnerTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        git(self.root, "init")
+        self.write(".gitignore", "target")
+        self.write(PAGE, "old\n")
+
+    def write(self, path: str, text: str) -> None:
+        (self.root / path).parent.mkdir(parents=True, exist_ok=True)
+        (self.root / path).write_text(text)
+
+    def read(self, path: str) -> str:
+        return (self.root / path).read_text()
+
+    def commit(self, *parts: str) -> str:
+        if parts:
+            self.write(REGISTER, NEEDS + "".join(parts))
+        git(self.root, "add", ".")
+        git(self.root, "-c", "user.name=Test", "-c", "user.email=test@localhost", "commit", "--no-gpg-sign", "-m", "Test")
+        return git(self.root, "rev-parse", "--short=8", "HEAD")
+
+    def prove(self, status: int, *arguments: str, **variables: str) -> list[str]:
+        """Returns the builds and parts that ran."""
+        self.write("target/ran", "")
+        variables |= {"PATH": os.environ["PATH"], "PYTHONPATH": str(Path(__file__).resolve().parents[2])}
+        command = [sys.executable, "-m", "prove", *arguments]
+        ran = subprocess.run(command, cwd=self.root, env=variables, capture_output=True, text=True, check=False)
+        self.output = ran.stdout + ran.stderr
+        self.assertEqual(ran.returncode, status, self.output)
+        self.assertNotIn("Traceback", self.output)
+        return self.read("target/ran").split()
+
+    def test_only_failed_parts_are_repeated_and_builds_run_once(self) -> None:
+        self.commit(part("a", "false"), part("{each}", each=["b", "c"], needs=["build"]))
+        self.assertEqual(self.prove(1), ["a", "build", "b", "c"])
+        self.assertEqual(self.prove(1, "all"), ["a"])
+        self.assertEqual(self.prove(0, "--again", "c"), ["build", "c"])
+
+    def test_a_result_lasts_until_its_code_or_command_changes(self) -> None:
+        self.commit(part("a"), part("b", "echo got 1 bench/script"))
+        self.prove(0)
+        for path, due in [(PAGE, []), ("README.md", []), ("bench/script", ["b"]), ("main.rs", ["a", "b"])]:
+            self.write(path, "changed")
+            self.assertEqual(self.prove(0), due, path)
+        self.commit(part("a"), part("b"))
+        self.assertEqual(self.prove(0), ["b"])
+
+    def test_the_index_names_the_code_of_each_result(self) -> None:
+        first = self.commit(part("a", needs=["build"]), part("b"), part("c"))
+        self.prove(0, "a")
+        self.write("main.rs", "")
+        self.prove(0, "b")
+        self.assertIn(f"**passed**: got 7 | {first}-dirty,", self.read(INDEX))
+        second = self.commit()
+        self.prove(0, "--index")
+        for text in (f"**passed on older code**: got 7 | {first},", f"**passed**: got 7 | {second},", "**not run**"):
+            self.assertIn(text, self.read(INDEX))
+
+    def test_each_kind_of_failure_is_recorded(self) -> None:
+        def goal(word: str, bound: str) -> str:
+            return f"goals = [{{ what = 'n', pattern = '{word} (.)', {bound} }}]\n"
+
+        failures = {
+            "exit status 1": part("pipe", "false | cat; echo got 1"),
+            "the output has no result": part("silent", "true"),
+            "not finished": part("slow", "sleep 60", minutes=0.001),
+            "the command did not write": part("stale", pages=[PAGE]),
+            "9 misses the goal": part("high", "echo got 1 got 9") + goal("got", "at_most = 8"),
+            "7 misses the goal": part("low") + goal("got", "at_least = 8"),
+            "the output has no figure": part("absent") + goal("other", "at_most = 8"),
+            "needs peer: PEER is not set; PEER names": part("alone", needs=["build", "peer"]),
+            "needs broken": part("{each}", each=["x", "y"], needs=["broken"]),
+        }
+        self.commit(*failures.values(), part("met") + goal("got", "at_least = 7, at_most = 7"))
+        ran = self.prove(1)
+        self.assertEqual((ran.count("broken"), ran.count("build")), (1, 0))
+        self.assertIn("**10 failed, 1 passed**", self.read(INDEX))
+        for reason in failures:
+            self.assertIn(f"**failed**: {reason}", self.read(INDEX))
+
+    def test_a_prebuilt_program_leaves_no_record_and_no_page(self) -> None:
+        self.commit(part("a", f'"$PROGRAM" got 3 | tee {PAGE}', needs=["build"], pages=[PAGE]))
+        self.assertEqual(self.prove(0, PROGRAM="/bin/echo"), ["a"])
+        self.assertEqual(git(self.root, "status", "--porcelain"), "")
+
+    def test_code_that_changes_during_a_part_is_not_proved(self) -> None:
+        self.commit(part("a", "echo got 1 | tee main.rs"))
+        self.prove(1)
+        self.assertFalse((self.root / INDEX).exists())
+
+    def test_an_interrupted_run_stops_its_command_and_keeps_earlier_results(self) -> None:
+        self.commit(part("a"), part("b", "echo $$ >target/pid; sleep 0.5; kill $PPID; exec sleep 60"))
+        self.prove(1)
+        self.assertRaises(ProcessLookupError, os.kill, int(self.read("target/pid")), 0)
+        self.assertEqual(self.prove(0, "a"), [])
+
+    def test_a_section_is_replaced(self) -> None:
+        page = "head\n<!-- just prove a -->\n\n{}\n\n<!-- end of a -->\ntail\n"
+        self.write(PAGE, page.format("old"))
+        self.commit(part("a", "echo got 1; echo '| row |'", section=PAGE))
+        self.prove(0)
+        self.assertEqual(self.read(PAGE), page.format("| row |"))
+
+    def test_a_stale_page_does_not_reproduce(self) -> None:
+        self.commit(part("a", f"echo got 1 | tee {PAGE}", pages=[PAGE], ci_turn=1), part("b"))
+        self.assertEqual(self.prove(1, "--reproduce"), ["a"])
+        self.assertEqual(self.read(PAGE), "old\n")
+        self.prove(0)
+        self.prove(0, "--reproduce")
+
+    def test_mistakes_are_named_before_anything_runs(self) -> None:
+        for parts in (part("a"), part("a", typo=1), part("a", needs=["typo"]), part("a") + 2 * part("typo")):
+            self.commit(parts)
+            self.assertEqual(self.prove(1, "a", "typo"), [])
+            self.assertIn("typo", self.output)
