@@ -3,7 +3,7 @@
 //!
 //! Also, an isolated leader does not renew leases.
 //!
-//! The ordinary run has five rounds; `just crash` sets `SYNOD_CRASH_ROUNDS=50`. Prints how long each new leader took.
+//! The ordinary run has five rounds; `just prove crash` sets `SYNOD_CRASH_ROUNDS=50`. Prints how long each new leader took.
 
 use std::collections::BTreeMap;
 use std::thread;

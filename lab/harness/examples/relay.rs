@@ -1,6 +1,6 @@
 //! A node that keeps the router busy: it answers echo requests, and passes every message from a peer on to the next.
 //!
-//! `just bench-routing` measures with it. It does no JSON parsing of its own, so that the router is what is measured.
+//! `just prove bench-routing` measures with it. It does no JSON parsing of its own, so that the router is what is measured.
 
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
 

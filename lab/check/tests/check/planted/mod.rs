@@ -1,7 +1,7 @@
 //! Explanations are true: for histories with one planted anomaly, the sentence names that anomaly and blames its
 //! culprit, and an independent verifier accepts the explanation of every violated level.
 //!
-//! `just explanations` runs 10,000 histories; `SYNOD_PLANTED` sets their number.
+//! `just prove checker-cases` runs 10,000 histories; `SYNOD_PLANTED` sets their number.
 
 mod corrupted;
 mod large;
