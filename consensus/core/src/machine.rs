@@ -110,6 +110,11 @@ pub trait Tuning {
     /// such occasion.
     fn wants_snapshot(&mut self) -> bool;
 
+    /// Peers get a snapshot in place of the log up to here, once a snapshot covers it.
+    fn obsolete_log(&self) -> Index {
+        Index::ZERO
+    }
+
     /// Whether damage to the machine's own files is a reason to keep the log and the last snapshot.
     fn log_need(&self) -> LogNeed {
         LogNeed::None

@@ -101,6 +101,9 @@ pub trait Protocol: Sized {
     /// Keeps delivered entries in memory for peers that continue from a snapshot; `None` ends that.
     fn retain(&mut self, _retention: Option<Retention>) {}
 
+    /// Keeps no entries up to this position for peers. A saved snapshot covers them.
+    fn forget_log(&mut self, _through: Index) {}
+
     /// The newest configuration that is both decided and in use. [`Status::members`] may be ahead of it.
     fn members_in_force(&self) -> Members {
         self.status().members

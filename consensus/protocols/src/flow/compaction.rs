@@ -66,6 +66,10 @@ pub(crate) trait Compacting: Protocol {
             let end = self.snapshots().droppable(budget, delivered, surplus);
             self.drop_through(end);
         }
+        let obsolete = self.snapshots().obsolete;
+        if (self.first()..=self.delivered().min(self.decided())).contains(&obsolete) {
+            self.drop_through(obsolete);
+        }
         self.snapshots_mut().checkpoint_taken();
     }
 }
@@ -125,6 +129,10 @@ macro_rules! checkpoints_ahead {
 
         fn retain(&mut self, retention: Option<synod_core::Retention>) {
             self.snapshots.retention = retention;
+        }
+
+        fn forget_log(&mut self, through: synod_core::Index) {
+            self.snapshots.obsolete = through;
         }
     };
 }

@@ -32,6 +32,8 @@ pub(crate) struct Snapshots<E> {
     checkpoint_due: bool,
     /// What peers need after the snapshots that they were sent.
     pub(crate) retention: Option<Retention>,
+    /// Entries up to here are not kept for peers, however small the log is.
+    pub(crate) obsolete: Index,
 }
 
 impl<E: SnapshotEnd> Snapshots<E> {
@@ -42,6 +44,7 @@ impl<E: SnapshotEnd> Snapshots<E> {
             saved: None,
             freezing: None,
             is_ahead: false,
+            obsolete: Index::ZERO,
             is_wanted: false,
             checkpoint_due: false,
             retention: None,

@@ -251,6 +251,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         self.snapshots.growth.measured(snapshot.bytes);
         self.snapshots.newest = Some(snapshot.clone());
         self.snapshots.checkpoint_due = true;
+        if let Some(end) = self.machine.tuning().map(|it| it.obsolete_log()).filter(|end| *end <= snapshot.at)
+        {
+            self.protocol.forget_log(end);
+        }
         self.step(now, Input::Snapshot(snapshot));
     }
 

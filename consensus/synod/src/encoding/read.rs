@@ -173,6 +173,17 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         }
     }
 
+    /// Serde would round.
+    fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if self.is_at(tag::F32) {
+            return self.deserialize_any(visitor);
+        }
+        match f64::deserialize(self)? {
+            wide if wide.is_nan() || f64::from(wide as f32) == wide => visitor.visit_f32(wide as f32),
+            wide => Err(Error::new(format_args!("{wide:e} does not fit into an f32"))),
+        }
+    }
+
     /// A value may have become optional since it was written.
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         if self.skip(tag::NONE) {
@@ -216,7 +227,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f64 char str string bytes byte_buf unit unit_struct
         tuple_struct map identifier ignored_any
     }
 }

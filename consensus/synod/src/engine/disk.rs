@@ -194,6 +194,8 @@ pub struct DiskNumbers {
     pub log_sync: Histogram,
     /// The duration of saving a snapshot.
     pub snapshot_save: Histogram,
+    /// Snapshots that could not be saved.
+    pub snapshot_failures: AtomicU64,
     /// Bytes written to the log.
     pub log_bytes: AtomicU64,
     /// Bytes of all files in the data directory, measured when the log is idle or truncated.
@@ -207,6 +209,7 @@ impl Default for DiskNumbers {
         DiskNumbers {
             log_sync: Histogram::of_disk(),
             snapshot_save: Histogram::of_disk(),
+            snapshot_failures: AtomicU64::new(0),
             log_bytes: AtomicU64::new(0),
             directory_bytes: AtomicU64::new(0),
             sync_micros: AtomicU64::new(0),
@@ -357,6 +360,8 @@ impl<F: Frozen, W> Saver<F, W> {
             self.numbers.snapshot_save.observe(took);
             let took_ms = took.as_millis() as u64;
             tracing::info!(index = snapshot.at.0, bytes = snapshot.bytes, took_ms, "saved snapshot");
+        } else if matches!(event, DiskEvent::SaveFailed) {
+            self.numbers.snapshot_failures.fetch_add(1, Ordering::Relaxed);
         }
         let _ = self.inbox.push(Event::Disk(event));
     }

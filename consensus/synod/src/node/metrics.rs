@@ -75,7 +75,7 @@ impl<S: DiskStateMachine> Node<S> {
             /// The leaders that it has seen.
             counter "synod_leader_changes_total" = counters.leader_changes.load(Relaxed);
             /// Snapshots that could not be taken, so that the log grows.
-            counter "synod_snapshot_failures_total" = shared.state.snapshots.lock().failures;
+            counter "synod_snapshot_failures_total" = shared.snapshot_failures();
             /// Processes of peers that it has found on another history.
             counter "synod_history_conflicts_total" = counters.history_conflicts.load(Relaxed);
             /// How often it has found damage in its files.

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use tokio::sync::oneshot;
 
 use super::handle::Node;
-use crate::running::outbox::Proposal;
 use crate::state::jobs::{Job, Purpose};
-use crate::state::payload::Header;
-use crate::state::replies::Replies;
+use crate::state::payload::{GroupBuilder, Header};
+use crate::state::replicated::SnapshotAttempts;
 use crate::{DiskStateMachine, Error, backup};
 
 /// The result of [`Node::compare_states`].
@@ -36,18 +36,32 @@ impl<S: DiskStateMachine> Node<S> {
     /// index.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] if it cannot be written or restored; otherwise as [`Node::read`].
+    /// [`Error::Snapshot`] if it cannot be written or restored; [`Error::Refused`] while a member runs Synod 0.2;
+    /// otherwise as [`Node::read`].
     pub async fn snapshot(&self) -> Result<u64, Error> {
         let shared = self.shared();
         shared.barrier().await?;
-        let failures = shared.state.snapshots.lock().resume();
+        if !shared.state.is_named.load(Relaxed) {
+            // The caller relies on a snapshot that other types can read.
+            shared.commit(GroupBuilder::default().payload()).await?;
+        }
+        let failures = shared.snapshot_failures();
+        *shared.state.snapshots.lock() = SnapshotAttempts::default();
         let index = shared.engine.take_snapshot().await;
         let index = shared.checked(index).await?;
         let outcome = || {
-            let (saved, attempts) = (shared.engine.status().snapshot, shared.state.snapshots.lock());
-            let failure =
-                || (attempts.failures > failures).then(|| Err(Error::Snapshot(attempts.last_error.clone())));
-            (saved >= index).then_some(Ok(saved)).or_else(failure)
+            let saved = shared.engine.status().snapshot;
+            if saved >= index {
+                return Some(Ok(saved));
+            }
+            // A stop has its own reason.
+            (shared.snapshot_failures() > failures && !shared.is_stopping()).then(|| {
+                let (known, directory) =
+                    (shared.state.snapshots.lock().last_error.clone(), shared.config.data_dir.display());
+                Err(Error::Snapshot(
+                    known.unwrap_or(format!("cannot write to {directory}; check that its disk has room")),
+                ))
+            })
         };
         shared.while_running(outcome).await?
     }
@@ -97,10 +111,8 @@ impl<S: DiskStateMachine> Node<S> {
         let shared = self.shared();
         shared.barrier().await?;
         let (number, mut answers) = shared.begin_comparison();
-        let (replies, began) = (Replies::new(), Instant::now());
-        let mut ticket = replies.ticket(0);
-        shared.submit(Proposal::new(Header::Compare(number).with(&[]), replies));
-        shared.or_stopped(std::future::poll_fn(|context| ticket.poll::<()>(context)).await).await??;
+        let began = Instant::now();
+        shared.commit(Header::Compare(number).with(&[])).await?;
 
         let missing =
             shared.engine.members().all().map(|id| (id.0, "it has not answered".to_owned())).collect();

@@ -20,8 +20,8 @@ pub(crate) struct Application {
     pub(crate) name: &'static str,
     pub(crate) version: Version,
     pub(crate) storage: Storage,
-    /// Fails if this version cannot read a command.
-    pub(super) check: OfCommand<()>,
+    /// Decodes a command as this version does, and encodes it again.
+    pub(super) reread: OfCommand<Vec<u8>>,
     /// Converts a command for nodes of 0.2.
     pub(super) to_postcard: OfCommand<Vec<u8>>,
 }
@@ -33,7 +33,7 @@ impl Application {
             name: type_name::<S>(),
             version: Version { level: S::FEATURE_LEVEL, build },
             storage: Storage::of::<S>(),
-            check: |bytes| Format::Named.command::<S::Command>(bytes).map(drop),
+            reread: |bytes| Format::Sorted.append(&Format::Named.command::<S::Command>(bytes)?, Vec::new()),
             to_postcard: to_postcard::<S>,
         }
     }

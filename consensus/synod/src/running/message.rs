@@ -3,6 +3,9 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+/// Each command of a payload as a node has understood it, if that gives other bytes.
+pub(super) type Readings = Result<Vec<Option<Vec<u8>>>, String>;
+
 /// In the postcard format: new variants go at the end.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Message<'a> {
@@ -10,7 +13,7 @@ pub(super) enum Message<'a> {
     Congested,
     /// Asks whether the receiver could read this payload.
     Preview(u64, &'a [u8]),
-    Previewed(u64, Result<(), String>),
+    Previewed(u64, Readings),
     /// The sender's answer in the comparison with this number.
     Digest(u64, Result<u32, String>),
 }

@@ -56,6 +56,9 @@ pub(super) struct Outbox {
     pub(super) groups: Vec<(GroupBuilder, Replies)>,
     /// The memory of these groups, and of those that the protocol's thread holds back.
     pub(super) load: usize,
+    /// The commands in these groups, and the number that the protocol's thread waits for.
+    pub(super) count: usize,
+    pub(super) awaited: Option<usize>,
     pub(super) is_closed: bool,
 }
 
@@ -90,6 +93,7 @@ impl Outbox {
         let (group, replies) = self.groups.last_mut().expect("it was just added");
         group.push(id, command);
         self.load += bytes;
+        self.count += 1;
         Ok(replies.ticket(group.count as usize - 1))
     }
 }

@@ -1,7 +1,7 @@
 //! While members run different programs, each is asked whether it can read a command before that is proposed.
 //!
-//! A member that cannot read a committed command must stop, so this turns an outage into a refusal. Safety does not depend
-//! on it: a member that does not answer is passed over.
+//! A member that cannot read a committed command must stop, so this turns an outage into a refusal. A member that
+//! would read it as another command causes a refusal, too. A member that does not answer is passed over.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use synod_core::{NodeId, Time};
 
-use super::message::Message;
+use super::application::Application;
+use super::message::{Message, Readings};
 use super::outbox::Proposal;
 use super::shared::Shared;
 use crate::engine::entropy;
@@ -68,11 +69,19 @@ impl Previews {
         });
     }
 
-    pub(super) fn on_answer(&mut self, from: NodeId, number: u64, answer: Result<(), String>) {
+    pub(super) fn on_answer(
+        &mut self,
+        application: &Application,
+        from: NodeId,
+        number: u64,
+        answer: Readings,
+    ) {
         self.silent.remove(&from);
         let Some(preview) = self.open.iter_mut().find(|it| it.number == number) else { return };
         preview.awaited.retain(|id| *id != from);
-        if let Err(why) = answer {
+        if let Err(why) =
+            answer.and_then(|readings| check_readings(application, &preview.proposal, &readings))
+        {
             preview.refusal = Some(format!(
                 "node {} runs another version of this program, and {why}; upgrade all nodes first",
                 from.0
@@ -98,6 +107,24 @@ impl Previews {
     pub(super) fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
+}
+
+/// Fails if a peer has lost a part of a command, such as a `false` for a new field whose default is `true`.
+fn check_readings(
+    application: &Application,
+    proposal: &Proposal,
+    readings: &[Option<Vec<u8>>],
+) -> Result<(), String> {
+    let commands = Commands::of(&proposal.payload);
+    for ((_, command), reading) in commands.iter().flat_map(Commands::iter).zip(readings) {
+        // The reading of a later version may have names that this one does not know.
+        if let Some(Ok(theirs)) = reading.as_deref().map(application.reread)
+            && (application.reread)(command).is_ok_and(|own| own != theirs)
+        {
+            return Err("would drop a field of the command, or change its value".to_owned());
+        }
+    }
+    Ok(())
 }
 
 fn ask(shared: &Shared, members: &[NodeId], number: u64, proposal: &Proposal) {

@@ -35,6 +35,8 @@ pub(crate) struct Library {
     file: NodeFile,
     held: VecDeque<Proposal>,
     held_load: usize,
+    /// Committed commands whose callers may propose their next ones soon.
+    expected: usize,
     hold_until: Time,
     previews: Previews,
     uncommitted_load: usize,
@@ -53,6 +55,7 @@ impl Library {
             file,
             held: VecDeque::new(),
             held_load: 0,
+            expected: 0,
             hold_until: Time::ZERO,
             previews: Previews::default(),
             uncommitted_load: 0,
@@ -173,6 +176,7 @@ impl Service for Library {
         match outcome {
             Ok(Receipt::Queued) => {
                 self.shared.committed.fetch_add(proposal.count as u64, Relaxed);
+                self.expected += proposal.count;
                 self.shared.state.jobs.attach(proposal.replies);
             }
             Ok(Receipt::Done | Receipt::Unknown) => {
@@ -205,14 +209,19 @@ impl Service for Library {
             Ok(Message::Congested) => _ = self.congested.insert(from, engine.now() + CONGESTION_INTERVAL * 3),
             Ok(Message::Preview(number, payload)) => {
                 let commands = Commands::of(&message.slice_ref(payload));
-                let read =
-                    commands.iter().flat_map(Commands::iter).try_for_each(|(_, it)| (application.check)(it));
+                let read: Result<_, _> = commands
+                    .iter()
+                    .flat_map(Commands::iter)
+                    .map(|(_, it)| (application.reread)(it).map(|read| (read != it).then_some(read)))
+                    .collect();
                 engine.send(
                     from,
                     Message::Previewed(number, read.map_err(|error| error.to_string())).to_bytes(),
                 );
             }
-            Ok(Message::Previewed(number, answer)) => self.previews.on_answer(from, number, answer),
+            Ok(Message::Previewed(number, answer)) => {
+                self.previews.on_answer(application, from, number, answer)
+            }
             Ok(Message::Digest(number, digest)) => self.shared.on_digest(from, number, digest),
             // It is from a later release.
             Err(_) => {}
@@ -220,6 +229,7 @@ impl Service for Library {
     }
 
     fn before_turn(&mut self, now: Time) {
+        self.expected = self.shared.await_burst(self.expected);
         let deadline = now + self.shared.request_timeout;
         for (group, replies) in self.shared.take_groups(self.held_load) {
             self.hold(Proposal { deadline, ..Proposal::new(group.payload(), replies) });

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use bytes::Bytes;
+use parking_lot::{Condvar, Mutex};
 use synod_core::NodeId;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
@@ -17,6 +18,11 @@ use crate::state::payload::GroupBuilder;
 use crate::state::replicated::SharedState;
 use crate::state::replies::{Replies, Ticket};
 use crate::{Config, Error, RequestId};
+
+/// A burst is awaited for so many steps, as long as each brings this many commands.
+const BURST_STEPS: usize = 5;
+const BURST_STEP: Duration = Duration::from_micros(60);
+const BURST_STEP_COMMANDS: usize = 16;
 
 /// A node, and the digest of its state.
 type Digest = (u64, Result<u32, String>);
@@ -35,6 +41,7 @@ pub(crate) struct Shared {
     pub(crate) committed: AtomicU64,
     pub(crate) failed: AtomicU64,
     outbox: Mutex<Outbox>,
+    gathered: Condvar,
     comparisons: Mutex<BTreeMap<u64, mpsc::UnboundedSender<Digest>>>,
     /// Set once all threads have ended; an error is the reason of a failure.
     ended: OnceLock<Result<(), String>>,
@@ -55,6 +62,7 @@ impl Shared {
             committed: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             outbox: Mutex::default(),
+            gathered: Condvar::new(),
             comparisons: Mutex::default(),
             ended: OnceLock::new(),
             changed: Notify::new(),
@@ -69,23 +77,62 @@ impl Shared {
         let mut outbox = self.outbox.lock();
         let is_first = outbox.groups.is_empty();
         let ticket = outbox.push(level, id, command);
+        let ends_burst = outbox.awaited == Some(outbox.count);
         drop(outbox);
+        if ends_burst {
+            self.gathered.notify_one();
+        }
         if is_first {
             self.engine.wake();
         }
         ticket.inspect_err(|_| _ = self.failed.fetch_add(1, Relaxed))
     }
 
+    /// Callers that got their replies together propose again together. Lets such a burst end, because its first commands
+    /// would take a sync of their own, and the rest would wait for that. Returns how many commands are still `expected`.
+    pub(super) fn await_burst(&self, expected: usize) -> usize {
+        let mut outbox = self.outbox.lock();
+        if outbox.count == 0 {
+            return expected;
+        }
+        for _ in 0..BURST_STEPS {
+            let wanted = outbox.count + BURST_STEP_COMMANDS;
+            if wanted > expected {
+                return 0;
+            }
+            outbox.awaited = Some(expected);
+            self.gathered.wait_for(&mut outbox, BURST_STEP);
+            outbox.awaited = None;
+            if outbox.count < wanted {
+                return 0;
+            }
+        }
+        expected.saturating_sub(outbox.count)
+    }
+
     /// `held_load` is that of earlier groups which still wait.
     pub(super) fn take_groups(&self, held_load: usize) -> Vec<(GroupBuilder, Replies)> {
         let mut outbox = self.outbox.lock();
         outbox.load = held_load + outbox.groups.iter().map(|(group, _)| group.body.len()).sum::<usize>();
+        outbox.count = 0;
         std::mem::take(&mut outbox.groups)
     }
 
     pub(crate) fn submit(&self, proposal: Proposal) {
         // A stopped engine returns it, and dropping it tells its callers.
         let _ = self.engine.propose(proposal.payload.clone(), proposal);
+    }
+
+    /// Commits a command of the node itself.
+    pub(crate) async fn commit(&self, payload: Bytes) -> Result<(), Error> {
+        let replies = Replies::new();
+        let mut ticket = replies.ticket(0);
+        self.submit(Proposal { load: 0, ..Proposal::new(payload, replies) });
+        self.or_stopped(std::future::poll_fn(|context| ticket.poll(context)).await).await?
+    }
+
+    pub(crate) fn snapshot_failures(&self) -> u64 {
+        self.engine.disk_numbers().snapshot_failures.load(Relaxed)
     }
 
     /// Returns its number, and the answers to it.

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
@@ -49,22 +50,16 @@ pub(crate) struct SharedState {
     pub(crate) jobs: Jobs,
     pub(crate) members: Mutex<BTreeMap<u64, MemberAttributes>>,
     pub(crate) snapshots: Mutex<SnapshotAttempts>,
+    /// Whether the cluster has switched to the named format.
+    pub(crate) is_named: AtomicBool,
 }
 
 #[derive(Default)]
 pub(crate) struct SnapshotAttempts {
-    pub(crate) failures: u64,
-    pub(crate) last_error: String,
+    /// `None` also if the file could not be created or synced.
+    pub(crate) last_error: Option<String>,
     /// Set by a failure of the application, and cleared after the pause or by a request.
     pub(crate) is_paused: bool,
-}
-
-impl SnapshotAttempts {
-    /// Ends the pause, and returns the failures so far.
-    pub(crate) fn resume(&mut self) -> u64 {
-        self.is_paused = false;
-        self.failures
-    }
 }
 
 /// What the protocol's thread has done with a proposal.
@@ -82,13 +77,16 @@ pub(crate) struct Replicated {
     host: Arc<dyn StateHost>,
     members: BTreeMap<u64, MemberAttributes>,
     lineage: Lineage,
-    is_named: bool,
+    /// Whether this run has read the postcard format since the last named command.
+    has_postcard: bool,
+    /// The log has that format only before this index.
+    named_from: Index,
     /// The application's feature level in use.
     level: u64,
     last: Position,
     storage: Storage,
-    /// Whether the last snapshot is a second copy of the state machine's files.
-    has_copy: bool,
+    /// Whether the last snapshot is a second copy of the state machine's files, or leaves data of 0.2.
+    wants_snapshot: bool,
     /// The number of the job that restores the last snapshot of a peer.
     restoring: u64,
     paused_at: Option<Time>,
@@ -101,11 +99,12 @@ impl Replicated {
             host,
             members: BTreeMap::new(),
             lineage: Lineage::default(),
-            is_named: false,
+            has_postcard: false,
+            named_from: Index::ZERO,
             level: 0,
             last: Position::default(),
             storage,
-            has_copy: false,
+            wants_snapshot: false,
             restoring: 0,
             paused_at: None,
         }
@@ -117,8 +116,25 @@ impl Replicated {
         self.last
     }
 
+    fn is_named(&self) -> bool {
+        self.shared.is_named.load(Relaxed)
+    }
+
+    /// Changed types would misread the postcard format, so it is replaced as soon as all nodes know the named one.
+    fn use_format(&mut self, format: Format) {
+        if format == Format::Postcard {
+            self.has_postcard = true;
+            return;
+        }
+        self.shared.is_named.store(true, Relaxed);
+        if std::mem::take(&mut self.has_postcard) {
+            self.named_from = Index(self.last.index);
+            self.wants_snapshot = true;
+        }
+    }
+
     fn queue(&mut self, commands: Commands) -> Receipt {
-        self.is_named |= commands.format == Format::Named;
+        self.use_format(commands.format);
         let needed = commands.level;
         // The table is replicated, so all nodes decide alike.
         if needed > self.level
@@ -175,7 +191,7 @@ impl Machine for Replicated {
             Header::Publish(id, member) => self.change_members(|all| _ = all.insert(id, member.into())),
             Header::Forget(id) => self.change_members(|all| _ = all.remove(&id)),
             Header::Compare(number) => {
-                self.is_named = true;
+                self.use_format(Format::Named);
                 self.host.compare(logged.id.origin, number);
             }
             _ => return Commands::new(&header, body).map_or(Receipt::Done, |commands| self.queue(commands)),
@@ -195,10 +211,10 @@ impl Machine for Replicated {
         let cluster = ClusterPart {
             lineage: self.lineage.saved().map(|lineage| lineage.to_bytes().to_vec()),
             members: self.members.iter().map(|(id, member)| (*id, member.clone().into())).collect(),
-            is_named: self.is_named,
+            is_named: self.is_named(),
         };
         let captured =
-            self.capture(Purpose::Snapshot(if self.is_named { Format::Named } else { Format::Postcard }));
+            self.capture(Purpose::Snapshot(if self.is_named() { Format::Named } else { Format::Postcard }));
         PendingSnapshot { cluster, captured: Arc::new(Mutex::new(captured)), shared: self.shared.clone() }
     }
 
@@ -208,12 +224,14 @@ impl Machine for Replicated {
         let lineage = lineage.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         let level = applied.level;
         self.host.restore(Restore { index: source.at.0, applied, state: has_state.then_some(state) })?;
-        (self.lineage, self.is_named, self.level) = (lineage.into(), cluster.is_named, level);
+        (self.lineage, self.level) = (lineage.into(), level);
+        self.shared.is_named.store(cluster.is_named, Relaxed);
+        self.has_postcard = !cluster.is_named;
         self.change_members(|all| {
             *all = cluster.members.into_iter().map(|(id, it)| (id, it.into())).collect()
         });
         self.last = Position::default();
-        self.has_copy = has_state && self.storage == Storage::Files;
+        self.wants_snapshot = has_state && self.storage == Storage::Files;
         self.restoring = self.shared.jobs.progress().pushed;
         Ok(())
     }
@@ -243,7 +261,11 @@ impl Tuning for Replicated {
     fn expect(&mut self, _: &[Command]) {}
 
     fn wants_snapshot(&mut self) -> bool {
-        std::mem::take(&mut self.has_copy)
+        std::mem::take(&mut self.wants_snapshot)
+    }
+
+    fn obsolete_log(&self) -> Index {
+        self.named_from
     }
 
     /// During a restore the snapshot's thread would wait for long, and it has other work.
@@ -273,7 +295,7 @@ impl Managed for Replicated {
 
     fn level_in_use(&self) -> Level {
         match self.lineage.saved() {
-            _ if self.is_named => Level::NAMED,
+            _ if self.is_named() => Level::NAMED,
             Some(_) => Level::HISTORIES,
             None => Level::UNANNOUNCED,
         }
@@ -329,12 +351,8 @@ impl Frozen for PendingSnapshot {
             view.map_or(Ok(()), |mut view| view.write_to(out).map_err(io::Error::other))
         });
         written.inspect_err(|error| {
-            let mut attempts = self.shared.snapshots.lock();
-            *attempts = SnapshotAttempts {
-                failures: attempts.failures + 1,
-                last_error: error.to_string(),
-                is_paused,
-            };
+            *self.shared.snapshots.lock() =
+                SnapshotAttempts { last_error: Some(error.to_string()), is_paused };
         })
     }
 }

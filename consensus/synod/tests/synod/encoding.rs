@@ -109,6 +109,8 @@ fn types_may_change_and_no_data_is_dropped() {
     assert_eq!(with(1, 0).unwrap(), Old::Move { from: 1, to: 2 });
     fails_with(with(1, 5), &["`fee`"]);
     fails_with(with(256, 0), &["256"]);
+    fails_with(decode::<f32>(&encode(&1e300)), &["1e300", "f32"]);
+    assert_eq!(decode::<f32>(&encode(&0.5f64)).unwrap(), 0.5);
     fails_with(decode::<(u8, u8)>(&encode(&[1u8, 2, 3])), &["more items"]);
 }
 

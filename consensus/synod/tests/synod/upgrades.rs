@@ -1,12 +1,15 @@
 //! Types that change, or cannot be read back, on real nodes.
 
+use std::marker::PhantomData;
+
 use futures_util::future::join_all;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod::protocol::Raft;
-use synod::{BoxError, Error, Node, StateMachine};
+use synod::{BoxError, Config, Error, Node, StateMachine};
 
 use crate::on_disk::ONCE;
-use crate::site::{Site, fails_with, until};
+use crate::site::{Site, fails_with, until, usual_snapshot};
 use crate::versions::{New, NewCommand, Old, OldCommand};
 
 #[tokio::test]
@@ -80,4 +83,83 @@ async fn the_start_reports_what_the_program_cannot_read() {
     drop(nodes);
     fails_with(Node::start(site.config(1), WriteOnly(0)).await, &["cannot decode a `()`", "serde(default)"]);
     fails_with(Node::start(site.config(2), WriteOnly(0)).await, &["WriteOnly", "intact", "not written yet"]);
+}
+
+/// Adds up commands of any type.
+#[derive(Serialize, Deserialize)]
+struct Sum<C>(i64, PhantomData<C>);
+
+impl<C: Into<i64> + Serialize + DeserializeOwned + Send + 'static> StateMachine for Sum<C> {
+    type Command = C;
+    type Reply = i64;
+
+    fn apply(&mut self, command: C) -> i64 {
+        self.0 += command.into();
+        self.0
+    }
+
+    usual_snapshot!();
+}
+
+#[derive(Serialize, Deserialize)]
+struct Amount {
+    amount: i64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Signed {
+    amount: i64,
+    #[serde(default = "yes")]
+    is_positive: bool,
+}
+
+fn yes() -> bool {
+    true
+}
+
+impl From<Amount> for i64 {
+    fn from(command: Amount) -> i64 {
+        command.amount
+    }
+}
+
+impl From<Signed> for i64 {
+    fn from(command: Signed) -> i64 {
+        if command.is_positive { command.amount } else { -command.amount }
+    }
+}
+
+#[tokio::test]
+async fn a_false_is_not_dropped_where_the_default_is_true() {
+    let site = Site::with_founders(2);
+    let old = Node::start(site.config(1), Sum::<Amount>(0, PhantomData)).await.unwrap();
+    let new = Node::start(site.config(2), Sum::<Signed>(0, PhantomData)).await.unwrap();
+    until(async || old.read(|_| ()).await.is_ok()).await;
+    assert_eq!(old.propose(Amount { amount: 5 }).await, Ok(5));
+    assert_eq!(new.read(|it| it.0).await, Ok(5));
+    fails_with(new.propose(Signed { amount: 1, is_positive: false }).await, &["node 1", "drop a field"]);
+    assert_eq!(old.propose(Amount { amount: 1 }).await, Ok(6));
+}
+
+/// The counter example of release 0.2 wrote the directory, with the commands 1, 2 and 4. As `i64` they would be -1, 1 and 2.
+#[tokio::test]
+async fn a_new_node_with_other_types_gets_no_log_of_release_0_2() {
+    let site = Site::with_founders(1);
+    let directory = |id: u64| site.1.path().join(id.to_string());
+    std::fs::create_dir(directory(1)).unwrap();
+    for file in
+        std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/counter-0.2")).unwrap().flatten()
+    {
+        std::fs::copy(file.path(), directory(1).join(file.file_name())).unwrap();
+    }
+    // The repository has the segment without its preallocated zeros.
+    let segment = std::fs::File::options().write(true).open(directory(1).join("log-0000000000000001"));
+    segment.unwrap().set_len(4_194_432).unwrap();
+    let config = |id| Config::new(id, directory(id), [(1, "127.0.0.1:7001")]).moved([(1, site.0[0].clone())]);
+    let first = Node::start(config(1), Sum::<u32>(0, PhantomData)).await.unwrap();
+    first.snapshot().await.unwrap();
+    first.add_learner(2, &site.0[1]).await.unwrap();
+    let second = Node::start(config(2).join_as(&site.0[1]), Sum::<i64>(0, PhantomData)).await.unwrap();
+    until(async || second.read(|_| ()).await.is_ok()).await;
+    assert_eq!((first.read(|it| it.0).await, second.read(|it| it.0).await), (Ok(7), Ok(7)));
 }
