@@ -132,7 +132,7 @@ impl Theorems {
          A commander orders his lieutenants to attack or to retreat, and some of the generals, perhaps he himself, are traitors who say to each what they like. IC1: all\n\
          loyal lieutenants do the same. IC2: they do what a loyal commander ordered. After Lamport, Shostak and Pease, *The Byzantine Generals Problem* (TOPLAS,\n\
          1982), which gives two algorithms: OM(m) for oral messages, SM(m) for signed ones, m being how often an order is passed on. Made by\n\
-         `synod simulate generals` (`just generals`), seed {seed}; nothing is drawn from a clock, so the same program gives the same page.\n\n\
+         `synod simulate generals` (`just prove generals`), seed {seed}; nothing is drawn from a clock, so the same program gives the same page.\n\n\
          **Games**: *all N*: every choice of traitors, every order, everything that the traitors can do, one by one; *together*: all of them as well,\n\
          added up without being played one by one, broken ones as a share (tiny where it takes a traitorous commander, for the games with a loyal one are many more); *seeds*: so many games of which the seed draws who betrays and how.\n\
          **Messages**: counted in a game in which nobody lies or is silent, beside the formula.\n"
