@@ -44,6 +44,9 @@ impl PartialEq for dyn Comparable {
 /// Returns a command, and its feature level.
 pub(super) type Generator = Box<dyn FnMut(&mut Rng) -> (Vec<u8>, u64)>;
 
+/// A reply, also in its encoded form.
+type Reply = (Value, Vec<u8>);
+
 type Opener = Box<dyn Fn(&Image) -> Result<Box<dyn Instance>, BoxError>>;
 
 pub(super) struct Program {
@@ -53,8 +56,8 @@ pub(super) struct Program {
     pub(super) open: Opener,
     pub(super) commands: Box<dyn Fn() -> Generator>,
     pub(super) describe: fn(&[u8]) -> Result<String, BoxError>,
-    /// The result of an applied command, with the reply also in its encoded form.
-    pub(super) result: fn(&mut Ticket) -> Result<(Value, Vec<u8>), Error>,
+    /// The result of an applied command.
+    pub(super) result: fn(&mut Ticket) -> Result<Reply, Error>,
     pub(super) decode_reply: fn(&[u8]) -> Result<Value, BoxError>,
 }
 
@@ -63,7 +66,8 @@ impl Program {
         open: impl Fn(&Path) -> Result<S, BoxError> + 'static,
         command: impl FnMut(&mut Rng) -> S::Command + Clone + 'static,
     ) -> Program {
-        let generate = move |mut command: Box<dyn FnMut(&mut Rng) -> S::Command>| -> Generator {
+        let generate = move || -> Generator {
+            let mut command = command.clone();
             Box::new(move |rng| {
                 let command = command(rng);
                 let bytes = Format::Named.append(&command, Vec::new());
@@ -88,7 +92,7 @@ impl Program {
                     directory,
                 }))
             }),
-            commands: Box::new(move || generate(Box::new(command.clone()))),
+            commands: Box::new(generate),
             describe: |bytes| Ok(shorten(&format!("{:?}", Format::Named.command::<S::Command>(bytes)?))),
             result: |ticket| match ticket.poll::<S::Reply>(&mut Context::from_waker(Waker::noop())) {
                 Poll::Ready(Some(result)) => result.map(|reply| {
