@@ -41,4 +41,10 @@ synod_core::thread_mutants! {
     ForgetsExclusion,
     /// A member that a peer on a wrong volume has stopped never starts again.
     ExcludesForEver,
+    /// Every refusal of a request causes a retry, so duplicated packets multiply the retries.
+    RefusalsMultiplyRetries,
+    /// A new leader answers lease renewals before it has applied the grants and revocations that it inherited.
+    RenewsBeforeApplying,
+    /// A deposed leader refuses its waiting lease renewals only with its next input.
+    DeposedKeepsRenewals,
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_core::{ReadId, Time};
 
+use crate::mutants::Mutant;
 use crate::numbered::NumberedSlots;
 use crate::{Callers, Cause, Failure, MemberReply, MemberRequest, Settings};
 
@@ -219,7 +220,8 @@ impl<C: Callers> Waiters<C> {
                 let Some(request) = self.request(number) else { return false };
                 request.sent_at = None;
                 // Each attempt may get several responses, which must not multiply the retries.
-                if std::mem::replace(&mut request.is_parked, true) {
+                if std::mem::replace(&mut request.is_parked, true) && !Mutant::RefusalsMultiplyRetries.is_on()
+                {
                     return true;
                 }
                 true

@@ -27,4 +27,10 @@ synod_core::thread_mutants! {
     RepairTakesShortestLog,
     /// A member that has lost the end of its log does not wait for all voters.
     RepairTrustsOnePeer,
+    /// A snapshot of the old state is taken while an adopted one waits for the disk, and replaces its file.
+    SnapshotReplacesAdopted,
+    /// A peer's snapshot replaces the file that the log depends on until its next checkpoint is durable.
+    PeerReplacesOlderSnapshot,
+    /// A liar's snapshot replaces the member's own file of the same index, before the protocol rejects it.
+    LiarReplacesSnapshot,
 }

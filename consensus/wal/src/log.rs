@@ -390,6 +390,9 @@ impl Log {
         let mut mark = BytesMut::zeroed(BATCH_HEADER_BYTES);
         seal_batch(&mut mark, Kind::Mark, Run { first: self.next, count: 0 }, self.applied, active.salt, at);
         if at + mark.len() as u64 >= active.header.capacity {
+            if Mutant::LogSkipsLastMark.is_on() {
+                return Ok(());
+            }
             // A new segment's header proves the same.
             self.start_segment(0)?;
             self.written = Written::Marked;

@@ -30,4 +30,8 @@ synod_core::thread_mutants! {
     LogCutsTooFar,
     /// A checkpoint removes the snapshot that it depends on.
     LogRemovesItsSnapshot,
+    /// Writes no mark at the end of a full segment, so damage to the last batch looks like a torn write.
+    LogSkipsLastMark,
+    /// Mistakes a sector that was written to the wrong place for a torn end.
+    LogMisplacedIsTorn,
 }

@@ -505,7 +505,9 @@ impl<'a> Reader<'a> {
         if nothing_left {
             return Ok(());
         }
-        if let Some((found, belongs)) = find_misplaced(bytes, at..data_end, header.salt()) {
+        if let Some((found, belongs)) = find_misplaced(bytes, at..data_end, header.salt())
+            && !Mutant::LogMisplacedIsTorn.is_on()
+        {
             let what = format!(
                 "data written to offset {belongs} is at offset {found}: the disk wrote it to the wrong place"
             );

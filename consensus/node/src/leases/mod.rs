@@ -76,7 +76,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             leads && !was_leading
         });
         // A deposed leader refuses its waiting renewals at once, so that they reach its successor.
-        self.is_flush_due |= !leads && self.leasing.sharing.has_unnoted();
+        self.is_flush_due |=
+            !leads && self.leasing.sharing.has_unnoted() && !Mutant::DeposedKeepsRenewals.is_on();
         if !leads || is_promoted == Some(true) {
             self.seen.inherited = leads.then_some(self.seen.last);
         }
@@ -88,7 +89,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Whether this new leader has yet to apply what its predecessor proposed, which may grant or revoke a lease.
     pub(crate) fn awaits_inheritance(&mut self) -> bool {
         // Under PBFT the log may end with positions that are never decided. A barrier ends the wait then.
-        self.seen.inherited.is_some_and(|end| self.replica.applied().0 < end) && self.confirm_inheritance()
+        self.seen.inherited.is_some_and(|end| self.replica.applied().0 < end)
+            && !Mutant::RenewsBeforeApplying.is_on()
+            && self.confirm_inheritance()
             || self.leasing.sharing.is_surveying()
     }
 

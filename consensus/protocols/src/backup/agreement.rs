@@ -374,14 +374,14 @@ impl PrimaryBackup {
     pub(super) fn election_timeout(&mut self, out: &mut Output<Self>) {
         self.leader = None;
         self.wait_for_primary();
-        if self.is_voter() && !self.is_unheard() {
+        if self.is_voter() && self.may_raise_ballot() {
             self.campaign(out);
         }
     }
 
     /// Whether it has an attempt without any answer. A higher ballot would not help, and would disturb members
     /// that can communicate, because this replica may be the isolated one. It keeps resending instead.
-    fn is_unheard(&self) -> bool {
+    pub(super) fn is_unheard(&self) -> bool {
         let Some(Proposal { stage: Stage::Preparing { promises, .. }, .. }) = &self.proposal else {
             return false;
         };

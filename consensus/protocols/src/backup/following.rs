@@ -48,7 +48,8 @@ impl PrimaryBackup {
         if self.log.bytes() / 2 >= self.options.backlog_bytes_max {
             // The rest is sent again when there is room. A few more entries must be accepted, or nothing would
             // ever be decided.
-            sent.truncate(sent.decided.max(Index(self.log.last().index.0 + CROWDED_ENTRIES)));
+            let end = Index(self.log.last().index.0 + self.entries_when_full(CROWDED_ENTRIES));
+            sent.truncate(sent.decided.max(end));
         }
         let (end, base) = (sent.end(), self.log.base());
         let Sent { mut previous, mut entries, decided } = sent;
@@ -156,7 +157,7 @@ impl PrimaryBackup {
             true => self.verified.min(self.disk.durable_index()),
             false => Index::ZERO,
         };
-        let (received, rival) = (self.verified, self.register.rival_of(from));
+        let (received, rival) = (self.verified, self.rival_of(from));
         // Early: it reports the state when the heartbeat arrived. This replica makes no conflicting promise
         // within its lease, which it keeps across a crash by waiting.
         out.send_early(from, Message::HeartbeatAck { view: number, round, sent, rival, received, durable });
@@ -197,6 +198,7 @@ impl PrimaryBackup {
             if last.index <= self.delivered {
                 // Positions never go back. Without a word the primary would send the same snapshot for ever.
                 match agrees {
+                    _ if !self.replaces_older_snapshot() => {}
                     true => self.verified = self.verified.max(last.index),
                     false => self.ask_for_later_state(from, out),
                 }

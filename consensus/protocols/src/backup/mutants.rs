@@ -9,7 +9,7 @@ use std::sync::Arc;
 use synod_core::{Index, NodeId, Output};
 
 use super::agreement::Promise;
-use super::message::{Accepted, Message, Replication, View, ViewNumber};
+use super::message::{Accepted, Ballot, Message, Replication, View, ViewNumber};
 use super::primary::LeaderState;
 use super::{Options, Part, PrimaryBackup};
 use crate::flow::LeaderBased as _;
@@ -58,6 +58,16 @@ synod_core::mutants! {
     HintEndsLease,
     /// Does not deduplicate forwarded batches.
     ForwardTwice,
+    /// A member that gets no answers keeps raising its ballot, and preempts those that can agree on a view.
+    UnheardOutbids,
+    /// A synchronous primary that reaches too few backups is chosen again, because its log is the longest.
+    PrimarySucceedsItself,
+    /// A backup with full memory accepts one entry in each round trip, while a new view waits for all of them.
+    FullBackupTakesOne,
+    /// A diverged backup silently ignores a snapshot that is older than its state, and is sent the same one again.
+    IgnoresOlderSnapshot,
+    /// A member that has accepted the next view confirms the old primary again, once that has a higher ballot.
+    ConfirmsReplacedPrimary,
 }
 
 has_mutants!(PrimaryBackup);
@@ -111,6 +121,16 @@ impl PrimaryBackup {
     /// What was applied cannot be replaced entry by entry.
     pub(super) fn is_final(&self, index: Index) -> bool {
         index <= self.delivered && !self.has(Mutant::KeepsLostWrites)
+    }
+
+    /// The number of further entries that a backup with full memory accepts from a message.
+    pub(super) fn entries_when_full(&self, wanted: u64) -> u64 {
+        if self.has(Mutant::FullBackupTakesOne) { 1 } else { wanted }
+    }
+
+    /// A snapshot that is older than a diverged backup's state is replaced by a later one.
+    pub(super) fn replaces_older_snapshot(&self) -> bool {
+        !self.has(Mutant::IgnoresOlderSnapshot)
     }
 }
 
@@ -168,6 +188,23 @@ impl PrimaryBackup {
             self.leader = Some(self.id);
             self.meet_members();
         }
+    }
+
+    /// A proposer without any answer keeps its ballot.
+    pub(super) fn may_raise_ballot(&self) -> bool {
+        !self.is_unheard() || self.has(Mutant::UnheardOutbids)
+    }
+
+    /// Any backup of a synchronous view is a better successor than the primary that has just failed.
+    pub(super) fn prefers_backups(&self) -> bool {
+        self.view.replication == Replication::Sync && !self.has(Mutant::PrimarySucceedsItself)
+    }
+
+    /// A member confirms no primary that it may have helped to replace.
+    pub(super) fn rival_of(&self, primary: NodeId) -> Option<Ballot> {
+        let is_excused =
+            |promised: &Ballot| promised.node == primary && self.has(Mutant::ConfirmsReplacedPrimary);
+        self.register.rival_of(primary).filter(|promised| !is_excused(promised))
     }
 }
 

@@ -275,7 +275,7 @@ impl PrimaryBackup {
             return;
         }
         // A snapshot on its way is the answer, if it reaches far enough.
-        let reaches = self.snapshots.newest() > delivered;
+        let reaches = self.snapshots.newest() > delivered || !self.replaces_older_snapshot();
         if let Some(peer) = self.heard_in(from, view)
             && !(peer.snapshot.is_some() && reaches)
         {

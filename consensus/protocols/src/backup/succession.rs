@@ -43,10 +43,9 @@ impl PrimaryBackup {
         let view = &self.view;
         let eligible = promises.iter().filter(|(node, _)| view.contains(**node));
         let ends = eligible.filter_map(|(node, promise)| Some((*node, promise.last?)));
-        let is_synchronous = view.replication == Replication::Sync;
         let rank = |(node, Position { index, view: made_in }): &(NodeId, Position)| {
             let is_old = view.primary == Some(*node);
-            (is_synchronous && !is_old, *made_in, *index, is_old, *node == self.id)
+            (self.prefers_backups() && !is_old, *made_in, *index, is_old, *node == self.id)
         };
         ends.max_by_key(rank).map(|(node, _)| node)
     }

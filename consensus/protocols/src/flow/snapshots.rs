@@ -30,6 +30,8 @@ pub(crate) struct Snapshots<E> {
     pub(crate) is_wanted: bool,
     /// Set until the checkpoint above the newest has been taken, which needs all later entries.
     checkpoint_due: bool,
+    /// Set only by a mutant: see [`SnapshotEnd::is_complete`].
+    pub(crate) sends_incomplete: bool,
     /// What peers need after the snapshots that they were sent.
     pub(crate) retention: Option<Retention>,
 }
@@ -44,6 +46,7 @@ impl<E: SnapshotEnd> Snapshots<E> {
             is_ahead: false,
             is_wanted: false,
             checkpoint_due: false,
+            sends_incomplete: false,
             retention: None,
         }
     }
@@ -128,7 +131,7 @@ impl<E: SnapshotEnd> Snapshots<E> {
             return;
         }
         match &self.saved {
-            Some(end) if end.at() >= needed && end.is_complete() => {
+            Some(end) if end.at() >= needed && (end.is_complete() || self.sends_incomplete) => {
                 peer.begin_snapshot(now);
                 out.send_snapshot(to, install(end));
             }

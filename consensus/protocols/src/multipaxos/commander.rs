@@ -242,7 +242,7 @@ impl MultiPaxos {
                     // meanwhile.
                     let install = |end: &_| MultiPaxos::installing(ballot, end);
                     self.snapshots.send((id, peer), base, self.now, out, install);
-                    peer.awaits_snapshot = peer.snapshot.is_none();
+                    peer.awaits_snapshot = peer.snapshot.is_none() && self.remembers_snapshot_need();
                 }
                 let (first, end) = peer.missing(wanted.max(base.next()), last);
                 let values = self.slots.values(first, end, self.options.accept_bytes_max);

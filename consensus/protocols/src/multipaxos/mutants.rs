@@ -68,6 +68,8 @@ synod_core::mutants! {
     HintEndsLease,
     /// Does not deduplicate forwarded batches.
     ForwardTwice,
+    /// A leader forgets that a follower needs the snapshot that is being written; under load it is outdated before it is sent.
+    ForgetsSnapshotNeed,
 }
 
 has_mutants!(MultiPaxos);
@@ -251,5 +253,10 @@ impl MultiPaxos {
     /// A checkpoint contains everything accepted, decided or not.
     pub(super) fn is_checkpointed(&self, pvalue: &Pvalue) -> bool {
         pvalue.at <= self.decided || !self.has(Mutant::CheckpointForgets)
+    }
+
+    /// A peer gets the snapshot that it needs as soon as that is written.
+    pub(super) fn remembers_snapshot_need(&self) -> bool {
+        !self.has(Mutant::ForgetsSnapshotNeed)
     }
 }

@@ -150,9 +150,7 @@ impl Paxos {
         self.learning.is_learned = false;
         for record in std::mem::take(&mut self.learning.unrecorded) {
             let (Record::Chosen { slot } | Record::Learned { slot, .. }) = &record else { continue };
-            // The value may have been dropped from memory; without a snapshot a restarted replica would have to
-            // decide it again.
-            if *slot > self.snapshots.newest() {
+            if self.needs_record(*slot) {
                 out.record(record);
             }
         }
@@ -285,7 +283,7 @@ impl Paxos {
             self.learning.stalls += 1;
             let attempts = self.attempts.len();
             self.take_up(out);
-            if self.attempts.len() > attempts {
+            if self.attempts.len() > attempts && self.backs_off_takeovers() {
                 self.learning.takeovers = (self.learning.takeovers + 1).min(TAKEOVERS_MAX);
             }
         }

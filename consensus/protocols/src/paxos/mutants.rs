@@ -56,6 +56,10 @@ synod_core::mutants! {
     AnswersForCompacted,
     /// Deliveries skip a slot when many are due (etcd-raft 8ecce32).
     DeliverySkips,
+    /// Replicas take over the slots of a slow proposer, and of each other, before any round can end.
+    TakeoversNeverBackOff,
+    /// A choice is not recorded if memory has dropped its value, so a restarted replica must decide it again.
+    ForgetsDroppedChoices,
 }
 
 has_mutants!(Paxos);
@@ -224,5 +228,23 @@ impl Paxos {
             configurations.drain(..configurations.len() - 1);
         }
         configurations
+    }
+}
+
+/// Rules of catching up.
+impl Paxos {
+    /// Each takeover that decides only no-ops doubles the wait for the next.
+    pub(super) fn backs_off_takeovers(&self) -> bool {
+        !self.has(Mutant::TakeoversNeverBackOff)
+    }
+
+    /// Only a snapshot replaces the record of a choice, even if memory has dropped the value: a restarted replica would
+    /// have to decide it again.
+    pub(super) fn needs_record(&self, slot: Index) -> bool {
+        slot > if self.has(Mutant::ForgetsDroppedChoices) {
+            self.slots.base()
+        } else {
+            self.snapshots.newest()
+        }
     }
 }

@@ -355,8 +355,8 @@ impl Pbft {
         let (mut digests, mut proposals, mut bytes) = (Vec::new(), Vec::new(), 0);
         for at in (first.0..=head.0.min(first.0 + FETCH_MAX - 1)).map(Index) {
             let proposal = self.decided.get(&at);
-            let Some(digest) = proposal.map(|it| it.digest()).or_else(|| self.catch_up.kept_digest(at))
-            else {
+            let kept = || self.catch_up.kept_digest(at).filter(|_| self.confirms_dropped());
+            let Some(digest) = proposal.map(|it| it.digest()).or_else(kept) else {
                 break;
             };
             digests.push(digest);
@@ -452,9 +452,7 @@ impl Pbft {
             }
         } else if self.catch_up.missing.remove(&(at, digest)) {
             self.catch_up.found.insert((at, digest), proposal);
-            // A reply causes no further requests: if each one caused requests for everything still missing, the
-            // number of messages would grow without end.
-            if self.catch_up.missing.is_empty() {
+            if self.catch_up.missing.is_empty() || self.requests_after_reply() {
                 self.consider_new_view(out);
             }
         }

@@ -196,7 +196,7 @@ Input::Timeout => self.on_timeout(out),
 
     fn propose_as_leader(&mut self, now: Time, batch: Batch, out: &mut Output<Self>) {
         self.now = self.now.max(now);
-        self.propose_as_primary(batch, out);
+        self.propose_in_view(batch, out);
     }
 
     fn flush(&mut self, now: Time, out: &mut Output<Self>) {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use synod_core::{Index, NodeId, Output};
+use synod_core::{Batch, Index, NodeId, Output};
 
 use super::keys::Digest;
 use super::message::{Message, Record, Request, View};
@@ -45,6 +45,14 @@ synod_core::mutants! {
     StaysInOldView,
     /// Accepts any snapshot, with or without proof.
     UnprovenSnapshot,
+    /// Digests are dropped with their contents, so only the sender of a snapshot can confirm the decisions after it.
+    ForgetsDigests,
+    /// Each proposal that a new primary fetches makes it request all missing ones again.
+    RepliesCauseRequests,
+    /// An old primary's revocation of a lease is ordered in the next view, whose primary may have renewed the lease.
+    RevocationOutlivesView,
+    /// A primary that adopts a snapshot stays in its view, although it has forgotten which leases it is revoking.
+    LeadsAfterSnapshot,
 }
 
 has_mutants!(Pbft);
@@ -169,5 +177,35 @@ impl Pbft {
     /// The backups check the new primary's selection.
     pub(super) fn believes_selection(&self) -> bool {
         self.has(Mutant::NewViewUnchecked)
+    }
+}
+
+/// Rules of catching up.
+impl Pbft {
+    /// A decision needs f + 1 confirmations, so its digest is reported even after its content was dropped.
+    pub(super) fn confirms_dropped(&self) -> bool {
+        !self.has(Mutant::ForgetsDigests)
+    }
+
+    /// A reply causes no further requests: if each one caused requests for everything still missing, the number of
+    /// messages would grow without end.
+    pub(super) fn requests_after_reply(&self) -> bool {
+        self.has(Mutant::RepliesCauseRequests)
+    }
+}
+
+/// Rules of leases, whose time the primary keeps.
+impl Pbft {
+    /// A primary's own commands are ordered in its view, or not at all.
+    pub(super) fn propose_in_view(&mut self, batch: Batch, out: &mut Output<Self>) {
+        match self.has(Mutant::RevocationOutlivesView) {
+            true => self.propose(batch, out),
+            false => self.propose_as_primary(batch, out),
+        }
+    }
+
+    /// A primary that adopts a snapshot leaves its view.
+    pub(super) fn resigns_for_snapshot(&self) -> bool {
+        self.is_primary() && !self.has(Mutant::LeadsAfterSnapshot)
     }
 }

@@ -214,7 +214,7 @@ impl Pbft {
         let signed = proof.iter().all(|(signer, signature)| {
             self.voters.contains(signer) && self.keys.verify(*signer, Subject::Saved, state, signature)
         });
-        let was_primary = self.is_primary();
+        let was_primary = self.resigns_for_snapshot();
         let proven = signed
             && signers.len() == proof.len()
             && signers.len() >= self.quorums.weak()

@@ -58,6 +58,8 @@ synod_core::mutants! {
     LongerLogWaits,
     /// Does not deduplicate forwarded batches.
     ForwardTwice,
+    /// A leader sends a snapshot from before it joined, which names no members: no peer can start from it.
+    SendsSnapshotWithoutMembers,
 }
 
 has_mutants!(Raft);
@@ -151,6 +153,11 @@ impl Raft {
             return Arc::new(Members { voters, outgoing, learners_next, ..(**members).clone() });
         }
         members.clone()
+    }
+
+    /// A snapshot without members is sent to nobody.
+    pub(super) fn sends_incomplete_snapshots(&self) -> bool {
+        self.has(Mutant::SendsSnapshotWithoutMembers)
     }
 }
 

@@ -114,6 +114,7 @@ impl Raft {
             clients: Clients::new(life),
             log: found.log,
         };
+        raft.snapshots.sends_incomplete = raft.sends_incomplete_snapshots();
         raft.wait_for_leader();
         // With leases it must not even vote for itself before its earlier promises have expired.
         if raft.options.eager_start && raft.options.pre_vote && !raft.options.lease_reads {

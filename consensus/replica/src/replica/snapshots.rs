@@ -195,7 +195,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// Whether the log stands, or may stand after a crash, on a snapshot at this position that may hold another
     /// state.
     fn is_taken(&self, at: Index) -> bool {
-        if P::HAS_ONE_ORDER && P::PEERS_ARE_HONEST {
+        if P::HAS_ONE_ORDER && (P::PEERS_ARE_HONEST || Mutant::LiarReplacesSnapshot.is_on()) {
             return false;
         }
         let own = self.snapshots.newest.as_ref().map(|snapshot| snapshot.at);
@@ -208,7 +208,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         });
         own == Some(at)
             || self.snapshots.writing == Some(at)
-            || self.snapshots.bases.contains(at)
+            || self.snapshots.bases.contains(at) && !Mutant::PeerReplacesOlderSnapshot.is_on()
             || taken_over
     }
 
@@ -217,6 +217,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// first, so it cannot replace the new file.
     fn claim_place(&mut self, at: Index) {
         if !P::PEERS_ARE_HONEST
+            && !Mutant::LiarReplacesSnapshot.is_on()
             && let Some((from, transfer)) = self.snapshots.incoming.abandon_at(at)
         {
             self.snapshots.pieces.retain(|piece| piece.at != at);
@@ -375,7 +376,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         // snapshot.
         if !newer
             || self.snapshots.writing.is_some()
-            || self.is_behind
+            || self.is_behind && !Mutant::SnapshotReplacesAdopted.is_on()
             || !self.backlog.is_empty()
             || at == Index::ZERO
         {
