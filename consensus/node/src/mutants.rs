@@ -47,4 +47,6 @@ synod_core::thread_mutants! {
     RenewsBeforeApplying,
     /// A deposed leader refuses its waiting lease renewals only with its next input.
     DeposedKeepsRenewals,
+    /// A rolled-back member does not wait for the sync that its repair needs, and begins that only with its next input.
+    RollbackForgetsDisk,
 }

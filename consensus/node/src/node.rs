@@ -305,7 +305,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Whether [`DiskEvent::Durable`] is urgent; otherwise it may wait until the next input.
     pub fn awaits_disk(&self) -> bool {
-        self.replica.awaits_disk() || self.seen.status.is_disk_stalled
+        self.replica.awaits_disk()
+            || self.seen.status.is_disk_stalled
+            || self.history.as_ref().is_some_and(|guard| guard.awaits_disk())
     }
 
     /// Whether clients may be served: the state is no older than before the restart.

@@ -27,6 +27,7 @@ use synod_replica::Packet;
 
 use self::marks::Marking;
 use crate::claim::{Claim, Credentials, Verdict};
+use crate::mutants::Mutant;
 use crate::run_files::{RunWrite, WriteKind};
 use crate::runs::{Promise, Runs, Usability, Witnessed};
 use crate::start::Run;
@@ -137,6 +138,11 @@ impl HistoryGuard {
 
     pub(crate) fn deadline(&self) -> Time {
         self.check_at
+    }
+
+    /// The repair after a rollback begins when the last write is durable.
+    pub(crate) fn awaits_disk(&self) -> bool {
+        self.phase == Phase::RolledBack && !Mutant::RollbackForgetsDisk.is_on()
     }
 
     fn verdict(&self, peer: NodeId) -> Verdict {
