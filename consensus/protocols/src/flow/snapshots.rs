@@ -30,6 +30,8 @@ pub(crate) struct Snapshots<E> {
     pub(crate) is_wanted: bool,
     /// Set until the checkpoint above the newest has been taken, which needs all later entries.
     checkpoint_due: bool,
+    /// Set only by a mutant: see [`SnapshotEnd::is_complete`].
+    pub(crate) sends_incomplete: bool,
     /// What peers need after the snapshots that they were sent.
     pub(crate) retention: Option<Retention>,
     /// Entries up to here are not kept for peers, however small the log is.
@@ -47,6 +49,7 @@ impl<E: SnapshotEnd> Snapshots<E> {
             obsolete: Index::ZERO,
             is_wanted: false,
             checkpoint_due: false,
+            sends_incomplete: false,
             retention: None,
         }
     }
@@ -131,7 +134,7 @@ impl<E: SnapshotEnd> Snapshots<E> {
             return;
         }
         match &self.saved {
-            Some(end) if end.at() >= needed && end.is_complete() => {
+            Some(end) if end.at() >= needed && (end.is_complete() || self.sends_incomplete) => {
                 peer.begin_snapshot(now);
                 out.send_snapshot(to, install(end));
             }
