@@ -14,7 +14,7 @@
 //! | [`network`], [`partition`], [`disk`], [`byzantine`] | the components with faults |
 //! | [`client`], [`oracle`] | the workload, and the invariants |
 //! | [`endurance`] | one cluster over a long time |
-//! | [`hunt`], [`mutants`] | mutation testing of the simulator |
+//! | [`mutants`] | code with one rule left out, which tests the simulator |
 //! | [`seed`], [`sweep`] | one seed, and many |
 //! | [`shrink`], [`report`] | minimal failures, the figures |
 //! | [`trace`], [`diagram`] | recorded runs, as text and as pictures |
@@ -28,7 +28,6 @@ pub mod endurance;
 pub mod families;
 pub mod family;
 pub mod faults;
-pub mod hunt;
 pub mod machine;
 pub mod mutants;
 pub mod network;

@@ -3,6 +3,9 @@
 
 use std::marker::PhantomData;
 
+use synod_core::Described as _;
+
+use crate::family::Family;
 pub use crate::subject::Mutant;
 use crate::subject::Subject;
 
@@ -23,6 +26,13 @@ pub fn all<S: Subject>() -> Vec<Mutant> {
     all
 }
 
+/// The mutants of a protocol; for Raft also those of the other layers.
+#[must_use]
+pub fn of<F: Family, S: Subject>() -> Vec<Mutant> {
+    let own = F::Protocol::mutants().into_iter().map(|(name, story)| Mutant { part: F::NAME, name, story });
+    own.chain(all::<S>().into_iter().filter(|_| F::NAME == "raft")).collect()
+}
+
 /// The mutant of this name, if there is one.
 #[must_use]
 pub fn named<S: Subject>(name: &str) -> Option<&'static str> {
@@ -30,10 +40,12 @@ pub fn named<S: Subject>(name: &str) -> Option<&'static str> {
 }
 
 /// Keeps a mutant active on this thread until it is dropped.
-pub(crate) struct ActiveMutant<S: Subject>(PhantomData<S>);
+pub struct ActiveMutant<S: Subject>(PhantomData<S>);
 
 impl<S: Subject> ActiveMutant<S> {
-    pub(crate) fn new(name: Option<&str>) -> Self {
+    /// Activates the mutant of this name. A protocol's own is set in its options instead.
+    #[must_use]
+    pub fn new(name: Option<&str>) -> Self {
         activate::<S>(name);
         ActiveMutant(PhantomData)
     }

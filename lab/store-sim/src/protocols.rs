@@ -12,8 +12,7 @@ use synod_core::{Described as _, Order, Protocol, Rng};
 use synod_sim::endurance::{LongRun, LongRunResult};
 use synod_sim::families::{self, Simulated};
 use synod_sim::family::{Family, Finality, Reads};
-use synod_sim::hunt::{self, Hit, Hunt};
-use synod_sim::mutants::Mutant;
+use synod_sim::mutants::{self, Mutant};
 use synod_sim::report::Report;
 use synod_sim::swarm::{self, RunOptions, RunOptionsError};
 use synod_sim::sweep::{self, Proceed};
@@ -81,11 +80,8 @@ pub trait Simulator: Sync {
         watch: &mut dyn FnMut(u64, usize),
     ) -> Result<LongRunResult<StoreSubject>, RunOptionsError>;
 
-    /// The protocol's mutants: see [`hunt::mutants`].
+    /// The protocol's mutants: see [`mutants::of`].
     fn mutants(&self) -> Vec<Mutant>;
-
-    /// Searches for the first seed that finds a mutant.
-    fn hunt(&self, hunt: &Hunt, mutant: &Mutant) -> Result<Option<Hit>, RunOptionsError>;
 }
 
 struct Of<F>(PhantomData<fn() -> F>);
@@ -162,11 +158,7 @@ impl<F: Family> Simulator for Of<F> {
     }
 
     fn mutants(&self) -> Vec<Mutant> {
-        hunt::mutants::<F, StoreSubject>()
-    }
-
-    fn hunt(&self, hunt: &Hunt, mutant: &Mutant) -> Result<Option<Hit>, RunOptionsError> {
-        hunt.hunt::<F, StoreSubject>(mutant)
+        mutants::of::<F, StoreSubject>()
     }
 }
 

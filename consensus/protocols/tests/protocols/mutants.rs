@@ -77,6 +77,8 @@ fn raft() {
         "counts-old-writes",
         "hint-ends-lease",
         "forward-twice",
+        "longer-log-waits",
+        "sends-snapshot-without-members",
     ]);
 }
 
@@ -92,7 +94,7 @@ fn multipaxos() {
     ]);
 }
 
-/// Traces find all but four mutants of Paxos.
+/// Traces find all but five mutants of Paxos.
 #[test]
 fn paxos() {
     assert_traces_find_mutants::<Paxos>(&[
@@ -100,5 +102,6 @@ fn paxos() {
         "read-ignores-accepted",
         "configuration-at-once",
         "snapshot-forgets-pending",
+        "takeovers-never-back-off",
     ]);
 }

@@ -121,7 +121,7 @@ enum Action {
     Papers(papers::Options),
     /// Count the messages, bytes and syncs per commit, for every protocol
     Messages,
-    /// Remove one rule of the protocol at a time, and find a seed that detects it
+    /// Remove one rule of the protocol at a time, and check that the simulator detects it
     #[cfg(feature = "mutants")]
     Mutants(mutants::Options),
 }

@@ -1,31 +1,30 @@
-//! `synod simulate mutants`: finds a failing seed for each mutant; see `synod_sim::hunt`.
+//! `synod simulate mutants`: finds each mutant of a protocol; see [`crate::hunt`].
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use clap::Args;
-use synod_sim::hunt::{Hunt, HuntResult};
 use synod_sim::mutants::Mutant;
-use synod_sim::swarm::RunOptionsError;
+use synod_store_sim::protocols;
 
 use super::shard;
-use synod_store_sim::protocols;
+use crate::hunt::{self, Finding, Hunt};
 
 /// Find every mutant, and write the table
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The protocol; the mutants of log, store and replica run with Raft
+    /// The protocol; the mutants of log, replica, node and store are listed under Raft
     #[arg(long, default_value = "raft")]
     protocol: String,
 
-    /// Most seeds to try for each mutant
-    #[arg(long, default_value_t = 10_000)]
+    /// Most seeds to run for each mutant
+    #[arg(long, default_value_t = hunt::RUNS)]
     seeds: u64,
 
-    /// Duration of the faults in each run, in simulated seconds
-    #[arg(long, default_value_t = 15)]
+    /// Duration of the faults in each random run, in simulated seconds; aimed runs have their own
+    #[arg(long, default_value_t = hunt::SECONDS)]
     seconds: u64,
 
     /// File for the table; `-` for standard output
@@ -57,7 +56,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
         .map(|(_, mutant)| mutant)
         .collect();
     anyhow::ensure!(!chosen.is_empty(), "{} has no mutant of that name", simulator.name());
-    let hunt = Hunt { seeds_max: options.seeds, safety: Duration::from_secs(options.seconds) };
+    let hunt = Hunt::new(options.seeds, options.seconds);
     std::panic::set_hook(Box::new(|_| {}));
     let threads =
         options.threads.or_else(|| Some(std::thread::available_parallelism().ok()?.get())).unwrap_or(1);
@@ -69,12 +68,11 @@ pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
             Some(next.fetch_add(1, Ordering::Relaxed)).and_then(|place| Some((place, *chosen.get(place)?)))
         {
             let began = Instant::now();
-            let hit = simulator.hunt(&hunt, &mutant)?;
-            let took = began.elapsed();
-            eprintln!("{:<26} {hit:?} in {took:.1?}", mutant.name);
-            found.push((place, HuntResult { mutant, hit, took }));
+            let finding = hunt.find(simulator, mutant)?;
+            eprintln!("{:<32} {:>5.1} s  {finding}", mutant.name, began.elapsed().as_secs_f64());
+            found.push((place, finding));
         }
-        Ok::<_, RunOptionsError>(found)
+        anyhow::Ok(found)
     };
     let parts: Vec<_> = std::thread::scope(|scope| {
         let hunters: Vec<_> = (0..threads.max(1)).map(|_| scope.spawn(hunter)).collect();
@@ -86,14 +84,14 @@ pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
         found.extend(part?);
     }
     found.sort_by_key(|(place, _)| *place);
-    let found: Vec<HuntResult> = found.into_iter().map(|(_, found)| found).collect();
-    let table = hunt.table(simulator.name(), &found);
+    let found: Vec<Finding> = found.into_iter().map(|(_, found)| found).collect();
+    let table = hunt.page(simulator.name(), &found);
     if options.into.as_os_str() == "-" {
         print!("{table}");
     } else {
         std::fs::write(&options.into, table)
             .map_err(|error| anyhow::anyhow!("{}: {error}", options.into.display()))?;
     }
-    let all = found.iter().all(|found| found.hit.is_some());
+    let all = found.iter().all(Finding::is_found);
     Ok(if all { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,0 +1,133 @@
+//! The method for each mutant that random runs find late or never.
+
+use synod_sim::mutants::Mutant;
+
+use super::aims::{self, Aim};
+use super::script::Script;
+use crate::scenarios::{self, Verdict};
+
+/// A way to find a mutant.
+pub(super) enum Method {
+    Random,
+    Aimed(&'static Aim),
+    Scenario { module: &'static str, name: &'static str, run: fn(u64, Option<&str>) -> Verdict },
+    Script(Script),
+}
+
+macro_rules! scenario {
+    ($module:ident::$name:ident) => {
+        Method::Scenario {
+            module: stringify!($module),
+            name: stringify!($name),
+            run: scenarios::$module::$name,
+        }
+    };
+}
+
+macro_rules! embedded {
+    ($protocol:literal, $($path:literal),+) => {
+        Method::Script(Script {
+            protocol: $protocol,
+            path: concat!($($path,)+ ".trace"),
+            text: include_str!(concat!("../../../../", $($path,)+ ".trace")),
+        })
+    };
+}
+
+macro_rules! golden {
+    ($protocol:literal, $file:literal) => {
+        embedded!($protocol, "consensus/protocols/tests/golden/", $file)
+    };
+}
+
+macro_rules! script {
+    ($protocol:literal, $name:literal) => {
+        embedded!($protocol, "lab/simulate/src/hunt/scripts/", $protocol, "/", $name)
+    };
+}
+
+pub(super) fn of(mutant: Mutant) -> Method {
+    match (mutant.part, mutant.name) {
+        ("log", "log-skips-last-mark") => scenario!(log::lost_sector),
+        ("log", "log-misplaced-is-torn") => scenario!(log::misplaced_mark),
+        ("replica", "repair-copies-by-index") => scenario!(repair::damaged_entry_was_replaced),
+        ("replica", "repair-trusts-one-peer") => scenario!(repair::lost_log_beside_lagging_peer),
+        ("log", "salvage-ignores-lost-end") => scenario!(repair::lost_log_beside_lagging_peer),
+        ("replica", "repair-takes-shortest-log") => scenario!(repair::lost_log_between_unequal_peers),
+        ("replica", "repair-drops-on-any-word") => scenario!(repair::damaged_entry_beside_lagging_peer),
+        ("primary-backup", "repair-awaits-writes") => scenario!(repair::damaged_state_of_lost_history),
+        ("node", "refusals-multiply-retries") => scenario!(leases::duplicated_refusals),
+        ("node", "renews-before-applying") => scenario!(leases::renewal_of_inherited_grant),
+        ("store", "lease-renews-when-over") => scenario!(leases::renewal_during_revocation),
+        ("node", "trusts-own-renewals") => scenario!(leases::missed_renewal),
+        ("pbft", "revocation-outlives-view") => scenario!(leases::revocation_of_isolated_primary),
+        ("node", "refuses-unknown-peers") => scenario!(members::unknown_leader),
+        ("node", "timeout-forgets-address") => scenario!(members::addition_times_out),
+        ("paxos", "takeovers-never-back-off") => scenario!(protocols::slow_rounds),
+        ("replica", "snapshot-replaces-adopted") => scenario!(protocols::merge_under_load),
+        ("pbft", "claims-unchecked") => scenario!(protocols::lies_in_view_change),
+        ("pbft", "unsigned-requests") => scenario!(protocols::forged_requests),
+        ("replica", "liar-replaces-snapshot") => scenario!(protocols::false_snapshot),
+
+        ("raft", "commit-old-term") => golden!("raft", "raft/figure-8"),
+        ("raft", "change-too-early") => golden!("raft", "raft/change-too-early"),
+        ("raft", "read-across-terms") => golden!("raft", "raft/lease-read"),
+        ("raft", "lease-by-old-clock") => golden!("raft", "raft/lease-read"),
+        ("raft", "lease-survives-transfer") => golden!("raft", "raft/lease-transfer"),
+        ("raft", "silent-to-old-terms") => golden!("raft", "raft/higher-term"),
+        ("raft", "leaves-joint-early") => golden!("raft", "raft/joint"),
+        ("raft", "hint-ends-lease") => golden!("raft", "raft/hint-under-lease"),
+        ("raft", "snapshot-forgets-joint") => script!("raft", "restart-in-joint"),
+        ("raft", "sends-snapshot-without-members") => script!("raft", "snapshot-before-joining"),
+        ("raft", "counts-old-writes") => script!("raft", "replaced-entries"),
+        ("multipaxos", "fills-gap-with-command") => golden!("multipaxos", "multipaxos/gap"),
+        ("multipaxos", "accepts-below-promise") => golden!("multipaxos", "multipaxos/promise-kept"),
+        ("multipaxos", "counts-itself-early") => golden!("multipaxos", "multipaxos/own-disk"),
+        ("multipaxos", "learns-old-ballot") => golden!("multipaxos", "multipaxos/preempted"),
+        ("multipaxos", "leads-unprepared") => golden!("multipaxos", "multipaxos/members-unprepared"),
+        ("multipaxos", "no-barrier") => golden!("multipaxos", "multipaxos/members"),
+        ("multipaxos", "read-across-ballots") => golden!("multipaxos", "multipaxos/lease-read"),
+        ("multipaxos", "lease-by-old-clock") => golden!("multipaxos", "multipaxos/lease-read"),
+        ("multipaxos", "lease-survives-transfer") => golden!("multipaxos", "multipaxos/lease-transfer"),
+        ("multipaxos", "silent-to-old-ballots") => golden!("multipaxos", "multipaxos/promise-kept"),
+        ("multipaxos", "forgets-snapshot-need") => script!("multipaxos", "awaited-snapshot"),
+        ("multipaxos", "promises-despite-lease") => script!("multipaxos", "leased-acceptor"),
+        ("multipaxos", "counts-old-members") => script!("multipaxos", "old-majority"),
+        ("paxos", "counts-itself-early") => golden!("paxos", "paxos/two-phases"),
+        ("paxos", "counts-old-answers") => golden!("paxos", "paxos/ballots-of-a-life"),
+        ("paxos", "read-joins-late") => golden!("paxos", "paxos/read"),
+        ("paxos", "configuration-at-once") => golden!("paxos", "paxos/grow"),
+        ("paxos", "forgets-dropped-choices") => script!("paxos", "dropped-choices"),
+        ("paxos", "read-ignores-accepted") => script!("paxos", "read-behind"),
+        ("paxos", "snapshot-forgets-pending") => script!("paxos", "pending-configuration"),
+        ("pbft", "counts-old-views") => golden!("pbft", "pbft/view-change"),
+        ("pbft", "commits-by-fewer") => golden!("pbft", "pbft/figure-1"),
+        ("pbft", "leads-after-snapshot") => script!("pbft", "primary-adopts-snapshot"),
+        ("pbft", "replies-cause-requests") => script!("pbft", "fetched-proposals"),
+        ("pbft", "forgets-digests") => script!("pbft", "dropped-digests"),
+        ("pbft", "executes-twice") => script!("pbft", "ordered-twice"),
+        ("pbft", "stays-in-old-view") => script!("pbft", "late-proposal"),
+        ("pbft", "new-view-unchecked") => script!("pbft", "false-selection"),
+        ("primary-backup", "counts-itself-early") => golden!("primary-backup", "primary-backup-async/write"),
+        ("primary-backup", "joins-early") => golden!("primary-backup", "primary-backup/takeover"),
+        ("primary-backup", "read-unfenced") => golden!("primary-backup", "primary-backup/fenced"),
+        ("primary-backup", "read-awaits-lost-entries") => {
+            golden!("primary-backup", "primary-backup-async/lost-read-index")
+        }
+        ("primary-backup", "acks-old-views") => script!("primary-backup", "old-view"),
+        ("primary-backup", "confirms-replaced-primary") => script!("primary-backup", "replaced-primary"),
+        ("primary-backup", "unheard-outbids") => script!("primary-backup", "unheard"),
+        ("primary-backup", "primary-succeeds-itself") => script!("primary-backup", "failed-primary"),
+        ("primary-backup", "full-backup-takes-one") => script!("primary-backup", "full-backup"),
+        ("primary-backup", "ignores-older-snapshot") => script!("primary-backup", "older-snapshot"),
+        ("primary-backup", "promises-under-lease") => script!("primary-backup", "leased-backup"),
+        ("primary-backup", "lease-by-old-clock") => script!("primary-backup", "paused-primary"),
+        ("causal", "never-passes-on") => golden!("causal", "causal/pass-on"),
+        ("causal", "confirms-before-disk") => script!("causal", "unsynced-cast"),
+        ("replica", "peer-replaces-older-snapshot") => script!("causal", "older-snapshot"),
+        ("pow", "height-wins") => golden!("pow", "pow/most-work"),
+        ("pow", "never-asks") => golden!("pow", "pow/orphan"),
+
+        _ => aims::of(mutant).map_or(Method::Random, Method::Aimed),
+    }
+}

@@ -1,0 +1,162 @@
+//! Mutation testing of the simulator: each mutant is our own code with one rule left out, and must be found.
+//!
+//! A seed stops reaching its bug whenever the code changes, so none is pinned. A mutant counts as found when several
+//! seeds of a bounded search show it, or a script does. The same runs must pass without the mutant.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `methods`, `aims` | the method for each mutant that random runs find late |
+//! | `search` | random runs, aimed by their options |
+//! | `script` | scripts that control every message |
+//! | `page` | the results as a page of the manual |
+
+mod aims;
+mod methods;
+mod page;
+mod script;
+mod search;
+
+use std::collections::BTreeSet;
+use std::panic::catch_unwind;
+use std::sync::Mutex;
+
+use anyhow::Context as _;
+use synod_sim::mutants::{ActiveMutant, Mutant};
+use synod_store_sim::protocols::Simulator;
+use synod_store_sim::store::StoreSubject;
+
+use crate::scenarios::Verdict;
+use aims::Aim;
+use methods::Method;
+use search::Search;
+
+/// The number of seeds that must find a mutant: a single one may be luck.
+const HITS: usize = 3;
+/// The usual bound of a search, in runs.
+pub const RUNS: u64 = 1000;
+/// The usual duration of the faults in a run that is not aimed.
+pub const SECONDS: u64 = 5;
+
+/// Searches for mutants within limits.
+#[derive(Debug)]
+pub struct Hunt {
+    runs: u64,
+    seconds: u64,
+    /// The runs that have passed without a mutant. Most mutants share them.
+    passed: Mutex<BTreeSet<(String, u64)>>,
+}
+
+/// The result for one mutant.
+#[derive(Debug)]
+pub struct Finding {
+    /// The mutant.
+    pub mutant: Mutant,
+    /// How it was searched for, in Markdown.
+    pub method: String,
+    /// What shows it.
+    pub evidence: Evidence,
+}
+
+/// What shows a mutant.
+#[derive(Debug)]
+pub enum Evidence {
+    /// Runs violate properties.
+    Seeds {
+        /// Each seed that finds it, with the violated property.
+        hits: Vec<(u64, &'static str)>,
+        /// The number of seeds that were run.
+        runs: usize,
+    },
+    /// A script violates this property.
+    Violation(&'static str),
+    /// A script has other effects than the recorded ones.
+    ChangedTrace,
+    /// A script has the recorded effects.
+    SameTrace,
+}
+
+impl Finding {
+    /// Whether the evidence is enough.
+    #[must_use]
+    pub fn is_found(&self) -> bool {
+        match &self.evidence {
+            Evidence::Seeds { hits, .. } => hits.len() >= HITS,
+            Evidence::Violation(_) | Evidence::ChangedTrace => true,
+            Evidence::SameTrace => false,
+        }
+    }
+}
+
+/// Whether a script finds a mutant, which takes only milliseconds.
+#[must_use]
+pub fn is_scripted(mutant: Mutant) -> bool {
+    matches!(methods::of(mutant), Method::Script(_))
+}
+
+impl Hunt {
+    /// A hunt with at most so many runs for each mutant. Runs that are not aimed have faults for so many seconds.
+    #[must_use]
+    pub fn new(runs: u64, seconds: u64) -> Hunt {
+        Hunt { runs, seconds, passed: Mutex::default() }
+    }
+
+    /// Searches for one of a simulator's mutants.
+    ///
+    /// # Errors
+    /// If a run or a script fails without the mutant.
+    pub fn find(&self, simulator: &'static dyn Simulator, mutant: Mutant) -> anyhow::Result<Finding> {
+        let (method, evidence) = match methods::of(mutant) {
+            Method::Random => {
+                let search = Search::new(simulator, &format!("--seconds {}", self.seconds), &[])?;
+                ("random runs".to_owned(), self.search(&search, mutant))
+            }
+            Method::Aimed(Aim { flags, conditions, .. }) => {
+                let words =
+                    conditions.iter().fold(format!("runs with `{flags}`"), |text, it| text + ", " + it.0);
+                (words, self.search(&Search::new(simulator, flags, conditions)?, mutant))
+            }
+            Method::Scenario { module, name, run } => {
+                let evidence = self.sample(name, 1.., mutant, |seed, mutant| {
+                    let _active = ActiveMutant::<StoreSubject>::new(mutant);
+                    catch_unwind(|| run(seed, mutant)).unwrap_or(Err("no panic"))
+                });
+                (format!("scenario [`{name}`](../../../lab/simulate/src/scenarios/{module}.rs)"), evidence)
+            }
+            Method::Script(script) => (script.link(), script.judge(mutant)),
+        };
+        let evidence = evidence.with_context(|| format!("mutant {}", mutant.name))?;
+        Ok(Finding { mutant, method, evidence })
+    }
+
+    fn search(&self, search: &Search, mutant: Mutant) -> anyhow::Result<Evidence> {
+        self.sample(&search.command, search.seeds(), mutant, |seed, mutant| search.run(seed, mutant))
+    }
+
+    /// Runs seeds until enough of them have failed.
+    fn sample(
+        &self,
+        name: &str,
+        seeds: impl Iterator<Item = u64>,
+        mutant: Mutant,
+        run: impl Fn(u64, Option<&str>) -> Verdict,
+    ) -> anyhow::Result<Evidence> {
+        let passed = || self.passed.lock().expect("nothing panics under this lock");
+        let (mut hits, mut runs) = (Vec::new(), 0);
+        for seed in seeds.take(self.runs as usize) {
+            runs += 1;
+            let Err(property) = run(seed, Some(mutant.name)) else { continue };
+            let control = (name.to_owned(), seed);
+            if !passed().contains(&control) {
+                if let Err(property) = run(seed, None) {
+                    anyhow::bail!("seed {seed} of `{name}` violates \"{property}\" without the mutant");
+                }
+                passed().insert(control);
+            }
+            hits.push((seed, property));
+            if hits.len() == HITS {
+                break;
+            }
+        }
+        Ok(Evidence::Seeds { hits, runs })
+    }
+}

@@ -1,0 +1,57 @@
+//! Scenarios of a log by itself. In a cluster, the outline and the file `applied` hide most of such damage.
+
+use std::sync::Arc;
+
+use synod_core::{NodeId, Rng};
+use synod_wal::sim_disk::SimDisk;
+use synod_wal::{Identity, Log, LogError, LogOptions};
+
+use super::Verdict;
+
+const IDENTITY: Identity = Identity { cluster: 1, node: NodeId(1) };
+const SECTOR_BYTES: usize = 512;
+const SEGMENT_BYTES: u64 = 16 << 10;
+const HEALTHY: &str = "the disk has no faults yet";
+
+/// The last batch nearly fills its segment, and a sector of it reads as zeros.
+pub(crate) fn lost_sector(seed: u64, _: Option<&str>) -> Verdict {
+    damage_last_batch(seed, SEGMENT_BYTES, |segment, sector| {
+        segment[sector..].iter_mut().take(SECTOR_BYTES).for_each(|byte| *byte = 0)
+    })
+}
+
+/// The sector with the mark lands in the last batch.
+pub(crate) fn misplaced_mark(seed: u64, _: Option<&str>) -> Verdict {
+    damage_last_batch(seed, SEGMENT_BYTES / 2, |segment, sector| {
+        let last = segment.iter().rposition(|byte| *byte != 0).unwrap_or(0) / SECTOR_BYTES * SECTOR_BYTES;
+        segment.copy_within(last..last + SECTOR_BYTES, sector);
+        segment[last..].fill(0);
+    })
+}
+
+/// Writes a batch and its mark, and damages the batch's last sector. The log must not drop the batch silently.
+fn damage_last_batch(seed: u64, bytes: u64, damage: impl FnOnce(&mut [u8], usize)) -> Verdict {
+    let disk = SimDisk::new(seed);
+    let options = LogOptions {
+        segment_bytes_first: SEGMENT_BYTES,
+        segment_bytes_max: SEGMENT_BYTES,
+        ..LogOptions::default()
+    };
+    let open = || Log::open(Arc::new(disk.clone()), IDENTITY, options);
+    let (mut log, _) = open().expect(HEALTHY);
+    let record = vec![1; Rng::new(seed).between(bytes - SECTOR_BYTES as u64, bytes) as usize];
+    log.append_bytes(&record).and_then(|()| log.sync()).and_then(|()| log.mark()).expect(HEALTHY);
+    drop(log);
+    disk.process_ended();
+    for (file, batches) in synod_wal::batches_on(&disk, IDENTITY).expect(HEALTHY) {
+        if let Some(batch) = batches.iter().find(|batch| !batch.records.is_empty()) {
+            disk.edit(&file, |segment| damage(segment, (batch.range.end - 1) / SECTOR_BYTES * SECTOR_BYTES));
+            break;
+        }
+    }
+    match open() {
+        Ok((_, found)) if found.records == [record] => Ok(()),
+        Err(LogError::Damaged(_)) => Ok(()),
+        _ => Err("durability"),
+    }
+}

@@ -1,0 +1,44 @@
+//! Scenarios of membership changes.
+
+use synod_core::{NodeId, Rng};
+use synod_sim::faults::{Fault, FaultKind, Target};
+use synod_sim::swarm::Changes;
+use synod_store_sim::protocols::{Plan, RAFT};
+
+use super::Verdict;
+use super::cluster::{MILLISECOND, TIMEOUT, conclude, plan, schedule, start};
+
+/// Plans the request to add a fourth voter, one timeout after the beginning.
+fn plan_addition(seed: u64, mutant: Option<&str>, options: &[(&str, &str)]) -> Plan {
+    let mut plan = plan(RAFT, seed, mutant, options);
+    (plan.changes, plan.is_automatic) = (Changes::Requested, false);
+    // The highest bit rules out a further request.
+    schedule(&mut plan, TIMEOUT, FaultKind::Members, Fault::Members { draw: 1 << 63 | 3 });
+    plan
+}
+
+/// A member is down while another is added, which may be the leader when it returns.
+pub(crate) fn unknown_leader(seed: u64, mutant: Option<&str>) -> Verdict {
+    let (mut world, [leader, absent, _]) =
+        start(RAFT, seed, plan_addition(seed, mutant, &[("pre_vote", "on")]));
+    // The request is refused unless all voters are connected when it is checked.
+    world.run_for(TIMEOUT + Rng::new(seed).span(MILLISECOND, MILLISECOND * 8));
+    world.take_down(absent);
+    world.run_for(TIMEOUT * 2);
+    world.restart(leader, TIMEOUT / 2);
+    world.run_for(TIMEOUT * 5);
+    world.bring_up(absent);
+    conclude(world)
+}
+
+/// All disks hang in the middle of an addition, until its request has timed out.
+pub(crate) fn addition_times_out(seed: u64, mutant: Option<&str>) -> Verdict {
+    let mut plan = plan_addition(seed, mutant, &[("disk_stuck_after", "60s")]);
+    let (after, lasts) = (TIMEOUT + Rng::new(seed).span(MILLISECOND, MILLISECOND * 8), plan.patience * 2);
+    for target in [1, 2, 3].map(NodeId).map(Target::Node) {
+        schedule(&mut plan, after, FaultKind::StuckDisk, Fault::StuckDisk { target, lasts });
+    }
+    let (mut world, _) = start(RAFT, seed, plan);
+    world.run_for(lasts);
+    conclude(world)
+}

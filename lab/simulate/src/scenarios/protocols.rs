@@ -1,0 +1,107 @@
+//! Scenarios of single protocols that a script cannot express: load, slow links, and the lies that a seed draws.
+
+use synod_core::{NodeId, Rng};
+use synod_sim::faults::{Fault, FaultKind};
+use synod_sim::world::ReadLevel;
+use synod_store_sim::protocols::{CAUSAL, PAXOS, PBFT};
+use synod_store_sim::store::{Ask, Ended};
+
+use super::Verdict;
+use super::cluster::{MILLISECOND, TIMEOUT, conclude, plan, schedule, start, verdict, write};
+
+const LIAR: NodeId = NodeId(4);
+
+/// A packet takes many times as long as the replicas of Paxos wait for an open slot.
+pub(crate) fn slow_rounds(seed: u64, mutant: Option<&str>) -> Verdict {
+    let options = [("retry", "20ms"), ("patience", "20ms"), ("gossip", "1s"), ("backoff_max", "10s")];
+    let mut plan = plan(PAXOS, seed, mutant, &options);
+    plan.rates.delay_min = MILLISECOND * 300;
+    let (mut world, [proposer, ..]) = start(PAXOS, seed, plan);
+    for _ in 0..40 {
+        world.submit(proposer);
+        world.run_for(TIMEOUT);
+        if world.decided() > 3 {
+            return verdict(&world);
+        }
+    }
+    Err("slow links are not dead")
+}
+
+/// A busy causal replica merges a peer's snapshot, and restarts soon after it has adopted the result.
+pub(crate) fn merge_under_load(seed: u64, mutant: Option<&str>) -> Verdict {
+    let options =
+        [("gossip", "50ms"), ("resend", "100ms"), ("retain_bytes_max", "1"), ("inflight_max", "64")];
+    let mut plan = plan(CAUSAL, seed, mutant, &options);
+    (plan.nodes, plan.snapshot_every, plan.disk) = (2, 1, (MILLISECOND * 30, MILLISECOND * 40));
+    let (mut world, [busy, peer, _]) = start(CAUSAL, seed, plan);
+    world.part(busy, peer);
+    write(&mut world, peer, 1);
+    write(&mut world, busy, 30);
+    world.heal_links();
+    for _ in 0..200 {
+        if world.vector(busy).is_some_and(|vector| vector.get(peer) > 0) {
+            break;
+        }
+        write(&mut world, busy, 1);
+    }
+    world.run_for(Rng::new(seed).span(MILLISECOND * 30, MILLISECOND * 150));
+    world.restart(busy, MILLISECOND);
+    conclude(world)
+}
+
+/// A replica of PBFT misses decisions just before a view change, in which the next primary lies.
+pub(crate) fn lies_in_view_change(seed: u64, mutant: Option<&str>) -> Verdict {
+    let options = [("checkpoint_every", "40"), ("window", "80"), ("heartbeat", "250ms")];
+    let mut plan = plan(PBFT, seed, mutant, &options);
+    // Liars cooperate only in some views.
+    let view = 1 + seed % 4;
+    let primary_of = |view: u64| NodeId(view % 4 + 1);
+    let lagging = primary_of(view + 2);
+    plan.liars = vec![primary_of(view)];
+    for next in 1..=view {
+        schedule(&mut plan, TIMEOUT * next as u32, FaultKind::Transfer, Fault::Transfer { draw: next });
+    }
+    let (mut world, _) = start(PBFT, seed, plan);
+    world.run_for(TIMEOUT * view as u32 - MILLISECOND * 50);
+    (1..=4).map(NodeId).for_each(|id| world.part(id, lagging));
+    write(&mut world, primary_of(view - 1), 4);
+    world.heal_links();
+    world.run_for(TIMEOUT / 10);
+    write(&mut world, lagging, 1);
+    conclude(world)
+}
+
+/// A liar sends requests of its own, some of them in the name of the primary.
+pub(crate) fn forged_requests(seed: u64, mutant: Option<&str>) -> Verdict {
+    let mut plan = plan(PBFT, seed, mutant, &[]);
+    plan.liars = vec![LIAR];
+    let (mut world, [primary, ..]) = start(PBFT, seed, plan);
+    write(&mut world, LIAR, 30);
+    world.run_for(TIMEOUT * 3);
+    let client = world.invite();
+    for value in 1..=30 {
+        // Above the values that the simulator's own clients write.
+        let put = Ask::Put { key: 0, value: value << 32, lease: 0 };
+        world.visit(client, primary, put, ReadLevel::Linearizable);
+        let reply = world.listen(world.now() + TIMEOUT * 10);
+        if !reply.is_some_and(|(_, record)| matches!(record.ended, Ended::Said(_))) {
+            return verdict(&world).and(Err("termination"));
+        }
+    }
+    conclude(world)
+}
+
+/// On slow links a liar's false state arrives when the members have a snapshot at its index. Then they restart.
+pub(crate) fn false_snapshot(seed: u64, mutant: Option<&str>) -> Verdict {
+    let mut plan =
+        plan(PBFT, seed, mutant, &[("snapshot_every", "1"), ("heartbeat", "50ms"), ("view_timeout", "2s")]);
+    (plan.liars, plan.rates.delay_min) = (vec![LIAR], TIMEOUT / 4);
+    let (mut world, honest) = start(PBFT, seed, plan);
+    for _ in 0..5 {
+        world.submit(honest[0]);
+        world.run_for(TIMEOUT * 2);
+        honest.into_iter().for_each(|id| world.restart(id, MILLISECOND));
+        world.run_for(TIMEOUT * 3);
+    }
+    verdict(&world)
+}
