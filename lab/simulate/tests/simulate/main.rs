@@ -4,6 +4,8 @@ mod accidents;
 mod backup;
 mod causal;
 mod continuous_backup;
+#[cfg(feature = "mutants")]
+mod mutants;
 mod partitions;
 mod pbft;
 mod raft;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use synod_sim::disk::Call;
 use synod_sim::sweep::Proceed;
 use synod_sim::trace::Recorder;
-use synod_store_sim::protocols::{self, BACKUP, MULTIPAXOS, PAXOS, PBFT, RAFT, Simulator};
+use synod_store_sim::protocols::{self, BACKUP, MULTIPAXOS, RAFT, Simulator};
 
 use crate::run_options;
 
@@ -72,24 +72,11 @@ macro_rules! stories {
 
 synod_protocols::each_protocol!(stories);
 
-/// Seeds that once failed. A change of what seeds draw makes them ordinary ones.
+/// The view changed during a slow transfer, and the oracle did not wait for the second one. A false alarm can have no
+/// mutant, so a change of what seeds draw makes this an ordinary seed.
 #[test]
-fn what_broke_once_stays_whole() {
-    // Duplicated refusals multiplied the retries of a request.
-    sweep(RAFT, "all", 233..234, 15);
-    // A new leader renewed a lease whose revocation it had inherited, and not yet applied.
-    sweep(RAFT, "all", 3899..3900, 40);
-    // The snapshot that a follower needed was outdated again before the leader noticed the need.
-    sweep(MULTIPAXOS, "all", 1560..1561, 15);
-    // The view changed during a slow transfer, and the oracle did not wait for the second one.
+fn a_second_slow_transfer_is_no_violation() {
     sweep(BACKUP, "all", 554..555, 40);
-    // Only the sender of a snapshot could confirm the decisions after it.
-    sweep(PBFT, "all", 6..7, 15);
-    // Replicas took over the slots of a slow proposer, and of each other, before any round could end.
-    sweep(PAXOS, "delay,slow-disk", 1207..1208, 1);
-    sweep(PAXOS, "delay,slow-disk", 1268..1269, 1);
-    // A deposed leader refused its waiting lease renewals only with its next input.
-    sweep(RAFT, "partition,power,read-error,nearly-full", 6849..6850, 3);
 }
 
 /// Wiped members get their votes back by themselves, through crashes, partitions and further wipes.
