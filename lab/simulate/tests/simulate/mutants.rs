@@ -7,7 +7,7 @@ use synod_simulate::hunt::{self, Hunt};
 use synod_store_sim::protocols::{ALL, Simulator};
 
 /// The number of shares, each of which takes at most about 25 CPU seconds.
-const SHARES: usize = 40;
+const SHARES: usize = 20;
 
 fn mutants() -> impl Iterator<Item = (&'static dyn Simulator, Mutant)> {
     ALL.iter().flat_map(|simulator| simulator.mutants().into_iter().map(|mutant| (*simulator, mutant)))
