@@ -52,7 +52,7 @@ fn searches_find_a_share_of_the_mutants() {
 #[test]
 fn one_seed_may_be_luck() {
     let (simulator, mutant) =
-        mutants().find(|(_, it)| it.name == "log-misplaced-is-torn").expect("it exists");
+        mutants().find(|(_, it)| it.name == "repair-trusts-one-peer").expect("it exists");
     let hunt = Hunt::new(1, hunt::SECONDS);
     let page = hunt.page("raft", &[hunt.find(simulator, mutant).expect("the scenario is sound")]);
     assert!(page.contains("**found 0 of 1**") && page.contains("**survives**: 1 of 1"), "{page}");
