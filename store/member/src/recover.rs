@@ -1,7 +1,7 @@
 //! Reads the state in a stopped member's data directory, for a cluster that has lost its majority.
 //!
 //! The serving code opens a replica on the directory's log and applies the entries known to be committed. If the protocol
-//! supports a [cluster of one](Served::alone), it then continues as one, with a simulated disk and clock, and commits
+//! supports a [cluster of one](synod_core::Described::alone), it then continues as one, with a simulated disk and clock, and commits
 //! the rest of its log. Other members may have committed those entries too, or others in their place. The directory itself
 //! is not changed, and may be read-only. Damaged files are salvaged.
 
