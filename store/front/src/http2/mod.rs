@@ -101,6 +101,9 @@ const READING_AHEAD_MAX: Duration = Duration::from_millis(2);
 /// a thousand times as long as a single key.
 const ANSWERING_MAX: Duration = Duration::from_millis(1);
 const ANSWERS_UNTIMED: usize = 8;
+/// Reset requests on the general path that a connection holds. Further ones are freed without a time limit, or a client
+/// could reset them faster than they are freed.
+const RESETS_HELD_MAX: usize = 256;
 
 /// Watch streams served in a row before the connection writes and yields: a tenth of a millisecond of work. Commands
 /// can then be applied in between, so that each stream gets their events in fewer messages.
@@ -362,6 +365,8 @@ impl<B: Backend> Driver<'_, B> {
                 Job::Call(stream, call, message) => {
                     self.arrivals.push(Arrival { stream, call, message: message.detached(&messages), at });
                 }
+                // Its client has reset the stream already.
+                Job::Route(stream, ..) if !self.connection.streams.contains_key(&stream) => {}
                 Job::Route(stream, mut request, abort) => {
                     request.extensions_mut().insert(self.remote.clone());
                     let front = self.front.clone();
@@ -385,6 +390,11 @@ impl<B: Backend> Driver<'_, B> {
         self.connection.is_finished() && self.calls.len() == 0 && self.arrivals.is_empty()
     }
 
+    /// Whether too many futures of reset streams wait for the poll that frees them.
+    fn holds_many_resets(&self) -> bool {
+        self.routed.len() + self.bodies.len() > self.connection.streams.len() + RESETS_HELD_MAX
+    }
+
     /// Polls pending calls; whether any was ready, and whether the time limit ended the loop.
     fn poll_answers(&mut self, context: &mut Context<'_>) -> (bool, bool) {
         self.asked = false;
@@ -403,7 +413,7 @@ impl<B: Backend> Driver<'_, B> {
                 self.connection.respond(stream, response);
             }
             any = true;
-            if begun.elapsed() > 2 * ANSWERING_MAX {
+            if begun.elapsed() > 2 * ANSWERING_MAX && !self.holds_many_resets() {
                 late = true;
                 break;
             }
@@ -414,7 +424,7 @@ impl<B: Backend> Driver<'_, B> {
                 self.connection.on_frame(stream, body, frame);
             }
             any = true;
-            if begun.elapsed() > 3 * ANSWERING_MAX {
+            if begun.elapsed() > 3 * ANSWERING_MAX && !self.holds_many_resets() {
                 late = true;
                 break;
             }
