@@ -14,12 +14,17 @@ use crate::slot::Trimmed;
 /// The number of neighbouring chunks that are replaced by one at a time.
 const RUN_MAX: usize = 8;
 
+/// So many old versions take as long to sweep as one more key.
+const VERSIONS_PER_KEY: usize = 8;
+
 /// The progress of the removal.
 #[derive(Debug, Default)]
 pub(crate) struct Scrub {
     phase: Phase,
     /// Another compaction came during the sweep: sweep once more.
     again: bool,
+    /// The last compaction came before the removal for the one before it had ended.
+    is_behind: bool,
     /// The dead bytes of each chunk.
     dead: Vec<usize>,
 }
@@ -37,17 +42,22 @@ enum Phase {
 impl Scrub {
     /// Starts a removal: a compaction was applied.
     pub(crate) fn begin(&mut self) {
+        self.is_behind = !self.is_idle();
         match self.phase {
             Phase::Sweep(_) => self.again = true,
             _ => self.phase = Phase::Sweep(None),
         }
     }
 
+    pub(crate) fn is_behind(&self) -> bool {
+        self.is_behind
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
         matches!(self.phase, Phase::Idle)
     }
 
-    /// Sweeps `budget` keys, or replaces one run of chunks. Returns true if there is more to do.
+    /// Sweeps `budget` keys, fewer if they have many versions, or replaces one run of chunks. Returns true if there is more to do.
     pub(crate) fn step(&mut self, mvcc: &mut Mvcc, budget: usize) -> bool {
         match &mut self.phase {
             Phase::Idle => {}
@@ -80,15 +90,18 @@ impl Scrub {
         let mut last = None;
         let mut seen = 0;
         let mut work = Vec::new();
-        for (place, slot) in view.index.slots(from, view.index.end()).take(budget) {
-            seen += 1;
+        for (place, slot) in view.index.slots(from, view.index.end()) {
+            if seen >= budget {
+                break;
+            }
+            seen += slot.len().div_ceil(VERSIONS_PER_KEY);
             last = Some(slot.head);
             if slot.older.is_some() || slot.head.is_tombstone() {
                 work.push(place);
             }
         }
         let reached =
-            (seen == budget).then(|| last.map(|at| Box::from(view.arena.record(at).key()))).flatten();
+            (seen >= budget).then(|| last.map(|at| Box::from(view.arena.record(at).key()))).flatten();
         // From the back, so that removing a slot does not move the remaining ones.
         for place in work.into_iter().rev() {
             let slot = view.index.slot(place);

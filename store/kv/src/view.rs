@@ -75,9 +75,14 @@ impl View {
 
     /// The versions that are kept, and whose values are in files.
     pub(crate) fn stubs(&self) -> impl Iterator<Item = (At, Record<'_>)> {
-        let versions =
-            self.index.slots(self.index.first(), self.index.end()).flat_map(|(_, slot)| slot.versions());
-        versions.map(|at| (at, self.arena.record(at))).filter(|(_, record)| record.inline().is_none())
+        let slots = self.index.slots(self.index.first(), self.index.end());
+        let mut versions: Vec<At> = slots.flat_map(|(_, slot)| slot.versions()).collect();
+        // In the order of keys, nearly every record would miss the CPU's cache.
+        versions.sort_unstable_by_key(|at| at.chunk());
+        versions
+            .into_iter()
+            .map(|at| (at, self.arena.record(at)))
+            .filter(|(_, record)| record.inline().is_none())
     }
 
     /// The old versions and the tombstones between two places, each with the revision whose compaction removes it, in

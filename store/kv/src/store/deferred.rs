@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use synod_core::Audience;
+use synod_core::{Audience, Time};
 
 use super::Store;
+use super::cleanup_pace::CleanupPace;
 use crate::error::OpError;
 use crate::interval::{Interval, successor};
 use crate::lease::Lease;
@@ -27,11 +28,17 @@ pub(super) struct Deferred {
     revoked: VecDeque<Keys>,
     /// Keys of revoked leases that only have to be freed.
     garbage: Vec<Keys>,
+    pace: CleanupPace,
 }
 
 impl Default for Deferred {
     fn default() -> Deferred {
-        Deferred { keys_max: DELETED_AT_ONCE_MAX, revoked: VecDeque::new(), garbage: Vec::new() }
+        Deferred {
+            keys_max: DELETED_AT_ONCE_MAX,
+            revoked: VecDeque::new(),
+            garbage: Vec::new(),
+            pace: CleanupPace::default(),
+        }
     }
 }
 
@@ -140,6 +147,17 @@ impl Store {
             self.hub.catch_up(&self.mvcc.view, budget);
         }
         self.is_scrubbing()
+    }
+
+    /// As [`Store::scrub`], but returns false during a pause. There is none if watchers wait for tombstones, or if the
+    /// next compaction has come already.
+    pub(super) fn scrub_paced(&mut self, now: Time, budget: usize) -> bool {
+        if self.scrub.is_idle() || self.scrub.is_behind() || self.is_deleting() {
+            self.deferred.pace = CleanupPace::default();
+        } else if !self.deferred.pace.allows_step(now, self.mvcc.view.revision) {
+            return false;
+        }
+        self.scrub(budget)
     }
 
     /// Whether [`Store::scrub`] has work to do.

@@ -64,7 +64,7 @@ impl Managed for Store {
         alarms.map(|alarm| Op::Alarm(AlarmAction::Deactivate(*alarm)).payload()).collect()
     }
 
-    /// The budget counts the versions that lagging watchers read; the scrubber checks a quarter as many keys.
+    /// The budget counts the versions that lagging watchers read; the scrubber checks a quarter as many.
     fn background_work(&mut self, now: Time, budget: usize) -> bool {
         // Leases that this flush has granted or renewed start now.
         self.lessor.advance(now);
@@ -72,7 +72,7 @@ impl Managed for Store {
             // The store refuses renewal commands meanwhile.
             self.lessor.assume_renewed(now);
         }
-        self.catch_up(budget) | self.scrub(budget.div_ceil(4))
+        self.catch_up(budget) | self.scrub_paced(now, budget.div_ceil(4))
     }
 
     fn space(&self) -> SpaceStatus {

@@ -25,6 +25,7 @@
 //! | `import` | changes that another cluster has committed |
 
 mod auth;
+mod cleanup_pace;
 mod convergent;
 mod deferred;
 mod digest;
