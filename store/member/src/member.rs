@@ -313,6 +313,8 @@ async fn serve<P: Served>(
         request_timeout: P::patience(&settings.protocol_flags) + timing.election_timeout * 2,
         attributes: Some(attributes(settings, &membership, port)),
         first_number: membership.first_number,
+        // At moderate rates the timer of a postponed look would cost more than the look.
+        status_interval: std::time::Duration::ZERO,
         limits,
         ..engine::Settings::timed(timing.heartbeat, timing.election_timeout)
     };
