@@ -50,7 +50,7 @@ def main() -> bool:
         return reproduce.check(root, chosen if options.names else reproduce.turn(root, parts))
     runner = Runner(root, parts)
     due = [part for part in chosen if options.again or not runner.has_passed(part)]
-    failed = [part.name for part in due if not runner.run(part)]
+    failed = runner.run_all(due)
     print(f"{len(due) - len(failed)} passed, {len(chosen) - len(due)} had passed before, {len(failed)} failed", *failed)
     return not failed
 

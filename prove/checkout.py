@@ -4,10 +4,8 @@ import hashlib
 import subprocess
 from pathlib import Path
 
+from . import scope
 from .register import REGISTER, Failure, Part
-
-# No build reads these, so they count only for the parts whose commands name them.
-TOOLING = ("bench/", "packages/", "prove/", ".ci/", ".github/", "justfile")
 
 
 def git(root: Path, *arguments: str) -> str:
@@ -28,6 +26,7 @@ class Checkout:
         def paths(*arguments: str) -> set[str]:
             return set(filter(is_code, git(root, *arguments, "-z").split("\0")))
 
+        self.root = root
         new = paths("ls-files", "--others", "--exclude-standard")
         self.is_clean = not new and not paths("diff", "--name-only", "HEAD")
         self.commit = git(root, "rev-parse", "--short=8", "HEAD") + ("" if self.is_clean else "-dirty")
@@ -36,8 +35,6 @@ class Checkout:
 
     def fingerprint(self, part: Part) -> str:
         """A hash of the part's definition and of its code."""
-        commands = " ".join([part.command, *(need.command for need in part.needs)])
-        unused = tuple(prefix for prefix in TOOLING if prefix not in commands)
-        files = [entry for entry in self.hashes.items() if not entry[0].startswith(unused)]
+        files = [(path, self.hashes[path]) for path in scope.files_of(self.root, part, list(self.hashes))]
         definition = (part.command, part.needs, part.result, part.goals, part.outputs, part.section_lines)
         return hashlib.sha256(repr((definition, files)).encode()).hexdigest()[:16]

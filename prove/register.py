@@ -58,6 +58,7 @@ class Part:
     section: str = ""
     section_lines: str = r"^\|"
     ci_turn: int = 0
+    crate: str = ""
 
     @property
     def outputs(self) -> list[str]:

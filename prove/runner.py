@@ -1,7 +1,10 @@
-"""Runs parts one after another, and decides whether each has passed."""
+"""Runs parts, and decides whether each has passed."""
 
+import os
+import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
@@ -41,9 +44,26 @@ class Runner:
         self.parts = parts
         self.checkout = Checkout(root)
         self.provider = Provider(root)
+        self.providing = threading.Lock()
 
     def has_passed(self, part: Part) -> bool:
         return not is_trial(part) and records.status(part, records.load(self.root), self.checkout) == "passed"
+
+    def run_all(self, parts: list[Part]) -> list[str]:
+        """Returns those that failed. Simulations use the CPU time that other parts leave; benchmarks run last, alone."""
+        benchmarks = [part for part in parts if "benchmarks" in part.groups]
+        others = [part for part in parts if part not in benchmarks]
+        with ThreadPoolExecutor(os.cpu_count()) as pool:
+            try:
+                simulations = {part.name: pool.submit(self.run, part) for part in others if part.crate}
+                passed = {part.name: self.run(part) for part in others if not part.crate}
+                passed |= {name: simulation.result() for name, simulation in simulations.items()}
+            except BaseException:
+                pool.shutdown(wait=False, cancel_futures=True)
+                shell.interrupted.set()
+                raise
+        passed |= {part.name: self.run(part) for part in benchmarks}
+        return [part.name for part in parts if not passed[part.name]]
 
     def run(self, part: Part) -> bool:
         log = self.provider.logs / f"{part.name}.log"
@@ -68,13 +88,15 @@ class Runner:
         return not record.failure
 
     def check(self, part: Part, log: Path, record: Record) -> None:
-        environment = self.provider.provide(part, log)
+        with self.providing:
+            environment = self.provider.provide(part, log)
+        command, minutes = shell.on_spare_cpu(part.command, part.minutes) if part.crate else (part.command, part.minutes)
         before = {page: modified(self.root / page) for page in part.pages}
         # The output of builds is no result.
         offset = log.stat().st_size
         began = time.monotonic()
         try:
-            shell.run(part.command, self.root, environment, log, part.minutes)
+            shell.run(command, self.root, environment, log, minutes)
         finally:
             text = log.read_bytes()[offset:].decode(errors="replace")
             text = text.replace(str(self.provider.target), "target").replace(f"{self.root}/", "")

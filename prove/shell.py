@@ -1,8 +1,10 @@
 """Runs a command with a time limit, and stops the processes that it leaves behind."""
 
+import math
 import os
 import signal
 import subprocess
+import threading
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -10,6 +12,18 @@ from pathlib import Path
 from .register import Failure
 
 CLEANUP_SECONDS_MAX = 10
+# A command of the lowest priority may wait for all others.
+WAITING_MINUTES_MAX = 24 * 60
+
+# Stops the commands of all threads.
+interrupted = threading.Event()
+
+
+def on_spare_cpu(command: str, minutes: float) -> tuple[str, float]:
+    """The command at the lowest priority and limited in CPU time, and its limit in real time."""
+    # With autogroups, Linux weighs whole sessions against each other.
+    lowering = "renice 19 $$ >/dev/null; { echo 19 >/proc/self/autogroup; } 2>/dev/null || true"
+    return f"{lowering}; ulimit -t {math.ceil(minutes * 60)}\n{command}", WAITING_MINUTES_MAX
 
 
 def stop(process: subprocess.Popen[bytes]) -> None:
@@ -36,10 +50,13 @@ def run(command: str, directory: Path, environment: dict[str, str], log: Path, m
             stderr=output,
             start_new_session=True,
         )
+    deadline = time.monotonic() + minutes * 60
     try:
-        status = process.wait(minutes * 60)
-    except subprocess.TimeoutExpired:
-        raise Failure(f"not finished after {minutes:g} minutes") from None
+        while (status := process.poll()) is None:
+            if interrupted.wait(0.05):
+                raise KeyboardInterrupt
+            if time.monotonic() > deadline:
+                raise Failure(f"not finished after {minutes:g} minutes")
     finally:
         stop(process)
     if status:

@@ -74,6 +74,41 @@ class RunnerTest(unittest.TestCase):
         self.commit(part("a"), part("b"))
         self.assertEqual(self.prove(0), ["b"])
 
+    def write_crates(self) -> None:
+        self.write("Cargo.toml", 'workspace.dependencies = { node = { path = "node" }, bytes = "1" }')
+        self.write("sim/Cargo.toml", "dependencies = { node.workspace = true, bytes.workspace = true }")
+        self.write("node/Cargo.toml", 'target.unix.dependencies.core.path = "../core"')
+        self.write("core/Cargo.toml", "")
+
+    def test_only_the_code_that_a_part_runs_counts(self) -> None:
+        self.write_crates()
+        self.write("bench/outer", "bench/inner")
+        self.commit(part("b", "echo got 1 bench/outer"), part("s", crate="sim"), part("t", "echo got 1 cargo test"))
+        self.prove(0)
+        changes = {"core/src/a.rs": "bst", "front/src/a.rs": "bt", "core/tests/a.rs": "t", "Cargo.lock": "bst"}
+        for path, due in (changes | {"bench/inner": "b", "bench/rig.py": "b", "bench/other": ""}).items():
+            self.write(path, "changed")
+            self.assertCountEqual(self.prove(0), due, path)
+
+    def test_simulations_run_beside_all_parts_but_benchmarks(self) -> None:
+        self.write_crates()
+        self.commit(
+            part("speed", "cat target/simulated", groups=["benchmarks"]),
+            part("sim", "until [ -e target/real ]; do sleep 0.1; done; echo got $(nice) | tee target/simulated", crate="sim"),
+            part("real", "echo got 1 | tee target/real"),
+            part("endless", "while :; do :; done", crate="sim", minutes=0.01),
+        )
+        self.prove(1)
+        self.assertIn("3 passed, 0 had passed before, 1 failed endless", self.output)
+        self.assertEqual(self.read("target/simulated"), "got 19\n")
+
+    def test_an_interruption_stops_simulations(self) -> None:
+        self.write_crates()
+        self.commit(part("a", "echo $$ >target/pid; sleep 0.5; kill $PPID; exec sleep 600", crate="sim"))
+        self.prove(1)
+        self.assertRaises(ProcessLookupError, os.kill, int(self.read("target/pid")), 0)
+        self.assertFalse((self.root / INDEX).exists())
+
     def test_the_index_names_the_code_of_each_result(self) -> None:
         first = self.commit(part("a", needs=["build"]), part("b"), part("c"))
         self.prove(0, "a")
