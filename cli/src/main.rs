@@ -17,6 +17,10 @@ use synod_ctl::target::Target;
 use synod_ctl::words::{self, Dialect};
 use synod_server::{contract, demo, descriptors, keygen, proxy, recover, scale, serve};
 
+/// glibc's allocator takes a fifth of a busy event loop, in its search among free blocks of many sizes.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The release, and the commit if the build knew it (`build.rs`).
 const VERSION: &str = env!("SYNOD_VERSION");
 

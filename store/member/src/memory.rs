@@ -27,16 +27,9 @@ fn limit_in(root: &Path, groups: &str) -> Option<u64> {
     groups.lines().filter_map(of_line).min()
 }
 
-/// Returns free pages to the system. glibc keeps those that lie below a used one; other allocators need no reminder.
+/// Returns free pages to the system. The program's allocator does so by itself only while it is in use.
 pub(crate) fn give_back() {
-    #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    {
-        // SAFETY: this is glibc's declaration, and any thread may call the function with any number.
-        unsafe extern "C" {
-            safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
-        }
-        malloc_trim(0);
-    }
+    mimalloc::collect(true);
 }
 
 #[cfg(test)]
