@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from pathlib import Path
 
-from . import records
+from . import headlines, records
 from .checkout import Checkout
 from .records import Record, Records
 from .register import Part
@@ -47,7 +47,7 @@ def render(parts: list[Part], known: Records, checkout: Checkout) -> str:
 
 
 def update(root: Path, parts: list[Part], new: Records) -> None:
-    """Adds the new records, and writes the index."""
+    """Adds the new records, and writes the index and the README's figures."""
     checkout = Checkout(root)
     with (root / INDEX).open("a") as page:
         # Several runs may work on different parts.
@@ -61,3 +61,4 @@ def update(root: Path, parts: list[Part], new: Records) -> None:
         records.save(root, {part.name: known[part.name] for part in parts if part.name in known})
         page.truncate(0)
         page.write(render(parts, known, checkout))
+        headlines.update(root)
