@@ -41,4 +41,6 @@ def with_section(part: Part, page: str, output: str) -> str:
         raise Failure(f"the output has no lines for {part.section}")
     runs = groupby(lines, lambda line: line.startswith("|"))
     blocks = ["\n".join(run if is_table else ["```text", *run, "```"]) for is_table, run in runs]
+    # A row above a delimiter row is the header of a further table.
+    blocks = [re.sub(r"\n(?=\|.*\n\| ?:?---)", "\n\n", block) for block in blocks]
     return head + "\n\n".join([begin, *blocks, end]) + tail
