@@ -2,6 +2,7 @@
 
 use synod_core::{Described, NodeId, Refusal, Time};
 
+use crate::mutants::Mutant;
 use crate::waiters::Reader;
 use crate::{Application, Failure, Host, Node};
 
@@ -37,6 +38,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let (voters, timeout) = (&self.roster.latest().voters, self.settings.election_timeout);
         let mut heirs: Vec<_> = self.seen.peers.iter().filter(|peer| voters.contains(&peer.id)).collect();
         heirs.retain(|peer| self.leads() && peer.silent.is_some_and(|silent| silent < timeout));
+        // In a rolling restart, the member before this one was heard only a moment ago.
+        heirs.retain(|peer| self.roster.is_connected(now, peer.id) || Mutant::HandsOverToStopped.is_on());
         heirs.sort_by_key(|peer| peer.matched);
         let mut others: Vec<NodeId> = heirs.iter().map(|peer| peer.id).collect();
         match others.pop() {

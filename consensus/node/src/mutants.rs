@@ -49,4 +49,6 @@ synod_core::thread_mutants! {
     DeposedKeepsRenewals,
     /// A rolled-back member does not wait for the sync that its repair needs, and begins that only with its next input.
     RollbackForgetsDisk,
+    /// A stopping leader hands over to a member that has just stopped, and writes wait for a timeout.
+    HandsOverToStopped,
 }

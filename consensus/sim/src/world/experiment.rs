@@ -85,6 +85,7 @@ experiment! {
         fn rot(id: NodeId, file: &str, bit: usize);
         fn heal_links();
         fn take_down(id: NodeId);
+        fn hand_over(id: NodeId);
         fn submit(id: NodeId);
         fn invite() -> usize;
         fn tell(from: usize, to: usize);

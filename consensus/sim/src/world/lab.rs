@@ -168,6 +168,11 @@ impl<F: Family, S: Subject> World<F, S> {
         self.node(id).held_down = true;
     }
 
+    /// Has a leader transfer its leadership, as before a planned stop.
+    pub fn hand_over(&mut self, id: NodeId) {
+        self.with(id, |member, now| member.hand_over(now, None));
+    }
+
     /// Submits a command without a client.
     pub fn submit(&mut self, id: NodeId) {
         if self.node(id).running.is_none() {

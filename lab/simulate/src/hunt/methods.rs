@@ -62,6 +62,7 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("node", "trusts-own-renewals") => scenario!(leases::missed_renewal),
         ("pbft", "revocation-outlives-view") => scenario!(leases::revocation_of_isolated_primary),
         ("node", "refuses-unknown-peers") => scenario!(members::unknown_leader),
+        ("node", "hands-over-to-stopped") => scenario!(members::rolling_stop),
         ("node", "timeout-forgets-address") => scenario!(members::addition_times_out),
         ("paxos", "takeovers-never-back-off") => scenario!(protocols::slow_rounds),
         ("replica", "snapshot-replaces-adopted") => scenario!(protocols::merge_under_load),

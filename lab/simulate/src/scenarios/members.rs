@@ -1,4 +1,4 @@
-//! Scenarios of membership changes.
+//! Scenarios of members that join or stop.
 
 use synod_core::{NodeId, Rng};
 use synod_sim::faults::{Fault, FaultKind, Target};
@@ -40,5 +40,18 @@ pub(crate) fn addition_times_out(seed: u64, mutant: Option<&str>) -> Verdict {
     }
     let (mut world, _) = start(RAFT, seed, plan);
     world.run_for(lasts);
+    conclude(world)
+}
+
+/// The leader hands over just after a follower has stopped.
+pub(crate) fn rolling_stop(seed: u64, mutant: Option<&str>) -> Verdict {
+    let (mut world, [leader, running, stopped]) = start(RAFT, seed, plan(RAFT, seed, mutant, &[]));
+    world.restart(stopped, TIMEOUT * 3);
+    world.run_for(TIMEOUT / 4);
+    world.hand_over(leader);
+    world.run_for(TIMEOUT / 4);
+    if world.leader() != Some(running) {
+        return Err("a stopping leader hands over to a running member");
+    }
     conclude(world)
 }
