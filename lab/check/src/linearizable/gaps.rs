@@ -15,7 +15,7 @@ pub(super) type Sightings = HashMap<i64, Vec<SeenChange>, foldhash::fast::FixedS
 /// What is known of the change at a revision.
 #[derive(Clone, Copy)]
 pub(super) struct SeenChange {
-    key: Key,
+    pub(super) key: Key,
     /// `None`: it was deleted.
     pub(super) value: Option<Value>,
 }
@@ -94,4 +94,35 @@ pub(super) fn could_have(operation: &Operation, seen: Option<&Vec<SeenChange>>) 
         }),
         _ => false,
     })
+}
+
+/// What may have made a revision that no reply claims.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Candidate {
+    /// An operation of unknown outcome.
+    Operation(u32),
+    /// A lease that ran out.
+    Expiry(i64),
+}
+
+impl Candidate {
+    /// Whether it may delete this key, which has this lease.
+    pub(super) fn may_delete(self, history: &History, key: Key, lease: i64) -> bool {
+        let operation = match self {
+            Candidate::Operation(operation) => &history.operations[operation as usize],
+            Candidate::Expiry(expired) => return expired == lease,
+        };
+        let Call::Etcd(request) = &operation.call else { return true };
+        let covers = |range: &DeleteRange| range.key == key || range.end != RangeEnd::Single;
+        match &**request {
+            Request::Delete(range) => covers(range),
+            Request::LeaseRevoke { id } => *id == lease,
+            Request::Txn(txn) => txn
+                .then
+                .iter()
+                .chain(&txn.otherwise)
+                .any(|op| matches!(op, TxnOp::Delete(range) if covers(range))),
+            _ => false,
+        }
+    }
 }

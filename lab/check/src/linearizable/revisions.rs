@@ -8,7 +8,7 @@
 //! checked like any other: a stale result makes the history not linearizable. Reads of a past revision are
 //! compared with the contents then.
 
-use super::gaps::{Sightings, could_have, floors, sightings};
+use super::gaps::{Candidate, Sightings, could_have, floors, sightings};
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 use crate::etcd::*;
 use crate::history::{Call, History, NEVER, Outcome, Reply as AnyReply, Time};
@@ -44,14 +44,6 @@ struct Choice {
     used_length: usize,
     /// Candidates not tried yet.
     left: Vec<Candidate>,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Candidate {
-    /// An operation of unknown outcome.
-    Operation(u32),
-    /// A lease that ran out.
-    Expiry(i64),
 }
 
 /// The order between operations that is required in addition to the revisions.
@@ -490,6 +482,12 @@ impl<'a> Replay<'a> {
         }
         if seen.is_none_or(|seen| seen.iter().all(|seen| seen.value.is_none())) {
             left.extend(store.expirable().into_iter().map(Candidate::Expiry));
+        }
+        // Otherwise all orders of the leases that expire together might be tried.
+        if let Some(deleted) = seen.into_iter().flatten().find(|seen| seen.value.is_none())
+            && let Slot::Present(Entry { lease, .. }) = store.slot(&self.names, deleted.key)
+        {
+            left.sort_by_key(|candidate| !candidate.may_delete(self.history, deleted.key, lease));
         }
         // The last is tried first: those called soonest.
         left.reverse();

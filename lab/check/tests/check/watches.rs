@@ -1,5 +1,6 @@
 //! Violations of each of the nine watch guarantees, and of lease timing, are found, and correct streams pass.
 
+use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
 use synod_check::history::History;
 use synod_check::watch::{GUARANTEES, WatchFinding, check};
@@ -172,4 +173,26 @@ fn lease_timing() {
 {"process":1,"start":4,"end":5,"request":{"keep_alive":{"id":7}},"reply":{"revision":1}}
 "#;
     assert_eq!(broken(overtaken), Vec::<&str>::new());
+}
+
+/// The events show which of many leases have expired, so their orders need no search.
+#[test]
+fn events_identify_expired_leases() {
+    let mut text = String::new();
+    let mut answered = |time: u32, request: String, reply: String| {
+        text +=
+            &format!(r#"{{"process":0,"start":{time}0,"end":{time}1,"request":{request},"reply":{reply}}}"#);
+        text.push('\n');
+    };
+    let at = |revision: u32| format!(r#"{{"revision":{revision}}}"#);
+    for id in 1..=20 {
+        answered(2 * id, format!(r#"{{"lease_grant":{{"id":{id},"ttl":2}}}}"#), at(id));
+        answered(2 * id + 1, format!(r#"{{"put":{{"key":"k{id}","value":"1","lease":{id}}}}}"#), at(id + 1));
+    }
+    // All leases but the first expire.
+    answered(50, r#"{"delete":{"key":"k1"}}"#.into(), r#"{"revision":41,"deleted":1}"#.into());
+    let events = (2..=20).map(|id| delete(&format!("k{id}"), 20 + id, "")).collect();
+    text += &stream(r#","revision":22"#, &[events]);
+    let budget = Budget { steps_max: 10_000, ..Budget::default() };
+    assert_eq!(synod_check::linearizable::check(&history(&text), &budget).0.decided(), Some(true));
 }
