@@ -17,7 +17,12 @@ seed() {
   esac
   # etcd preallocates 128 MB on each node.
   rm -rf "${STORE:-$scratch}/$1-$2"/*/*/data
-  echo "$((SECONDS - start)) $result"
+  # NATS sometimes cannot create its stream, before any fault: that seed starts again, at most three times.
+  if [ $result = other ] && [ "${restarts:-0}" -lt 3 ] && grep -q 'not ready.*no suitable peers' "$scratch/log-$2"; then
+    restarts=$((${restarts:-0} + 1)) seed "$@"
+  else
+    echo "$((SECONDS - start)) $result"
+  fi
 }
 export -f seed
 export synod scratch
