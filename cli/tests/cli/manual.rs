@@ -155,6 +155,15 @@ fn the_hints_of_the_demo_work() {
     }
 }
 
+/// The demo ends with the error of any member, also while the first one runs.
+#[test]
+fn the_demo_reports_a_member_that_fails() {
+    let script = "mkdir data; touch data/m2; timeout 60 synod demo --data-dir data --any-ports";
+    let output = Shell::new().command(script).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("data/m2"), "{output:?}");
+}
+
 /// An experiment that would take days prints its claim and its computed tables, and then its progress, also into a pipe.
 #[test]
 fn a_long_experiment_is_not_silent() {

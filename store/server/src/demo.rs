@@ -151,7 +151,8 @@ fn try_run(options: &Options) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let mut members: Vec<Member> = settings.into_iter().map(Member::start).collect();
-        tokio::spawn(stop_on_signals(members.iter().map(Member::stopper).collect()));
+        let stoppers: Vec<_> = members.iter().map(Member::stopper).collect();
+tokio::spawn(stop_on_signals(stoppers.clone()));
         let ready: Vec<_> = members.iter_mut().filter_map(Member::take_ready).collect();
         let lost = members.last().filter(|_| options.lose).map(Member::stopper);
         tokio::spawn(async move {
@@ -172,9 +173,10 @@ fn try_run(options: &Options) -> Result<()> {
         });
         // If one member fails, the demo ends, because an incomplete cluster would be confusing.
         let mut trouble = None;
-        for at in 0..members.len() {
-            if let Err(wrong) = members[at].ended().await {
-                members.iter().for_each(|member| member.stopper().stop());
+        let mut running: tokio::task::JoinSet<_> = members.into_iter().map(|mut member| async move { member.ended().await }).collect();
+while let Some(ended) = running.join_next().await {
+if let Err(wrong) = ended? {
+stoppers.iter().for_each(|stopper| stopper.stop());
                 trouble.get_or_insert(wrong);
             }
         }
@@ -246,7 +248,7 @@ fn free_ports(preferred: &[u16], taken: &[u16]) -> Result<Vec<u16>> {
     let mut held = Vec::new();
     for port in &mut chosen {
         let listener = match TcpListener::bind(("127.0.0.1", *port)) {
-            Ok(listener) if !taken.contains(port) => listener,
+            Ok(listener) if !taken.contains(&listener.local_addr()?.port()) => listener,
             _ => loop {
                 let other = TcpListener::bind(("127.0.0.1", 0))?;
                 if !taken.contains(&other.local_addr()?.port()) {
@@ -314,4 +316,16 @@ fn arguments(options: &Options) -> Vec<String> {
     let given = own.into_iter().filter_map(|(flag, value)| Some((flag, value?)));
     let words = given.chain(options.flags.0.clone()).flat_map(|(flag, value)| [format!("--{flag}"), value]);
     words.chain(options.any_ports.then(|| "--any-ports".to_owned())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The system may offer a port again that was chosen for a peer, and is not in use yet.
+    #[test]
+    fn taken_ports_are_never_chosen() {
+        let taken: Vec<u16> = (1..=u16::MAX).step_by(3).collect();
+        assert!(free_ports(&[0; 30], &taken).unwrap().iter().all(|port| !taken.contains(port)));
+    }
 }

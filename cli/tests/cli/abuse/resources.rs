@@ -85,8 +85,9 @@ fn half_sent_json_bodies() {
             let _ = stream.write_all(request.as_bytes());
             stream
         };
-        let _crowd: Vec<TcpStream> = (0..600).map(send).collect();
+        let _crowd: Vec<TcpStream> = (0..900).map(send).collect();
         until("the member has read everything", || queues_are_empty(victim.port));
-        victim.has_stood_it(before, 320);
+        // With the allocator's overhead; all bodies would take 430 MB.
+        victim.has_stood_it(before, 390);
     }
 }
