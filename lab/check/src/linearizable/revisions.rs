@@ -189,7 +189,8 @@ impl<'a> Replay<'a> {
                 Call::Etcd(request) => matches!(&**request, Request::Range(range) if range.revision > 0),
                 _ => false,
             });
-        let seen = if unknown.is_empty() { Sightings::default() } else { sightings(history) };
+        let is_useful = !unknown.is_empty() || !history.watches.is_empty();
+        let seen = if is_useful { sightings(history) } else { Sightings::default() };
         Replay {
             history,
             names: Names::new(history),

@@ -194,5 +194,6 @@ fn events_identify_expired_leases() {
     let events = (2..=20).map(|id| delete(&format!("k{id}"), 20 + id, "")).collect();
     text += &stream(r#","revision":22"#, &[events]);
     let budget = Budget { steps_max: 10_000, ..Budget::default() };
-    assert_eq!(synod_check::linearizable::check(&history(&text), &budget).0.decided(), Some(true));
+    let (verdict, algorithm) = synod_check::linearizable::check(&history(&text), &budget);
+    assert_eq!(verdict.decided(), Some(true), "{algorithm}: {verdict:?}");
 }
