@@ -152,7 +152,7 @@ fn try_run(options: &Options) -> Result<()> {
     runtime.block_on(async {
         let mut members: Vec<Member> = settings.into_iter().map(Member::start).collect();
         let stoppers: Vec<_> = members.iter().map(Member::stopper).collect();
-tokio::spawn(stop_on_signals(stoppers.clone()));
+        tokio::spawn(stop_on_signals(stoppers.clone()));
         let ready: Vec<_> = members.iter_mut().filter_map(Member::take_ready).collect();
         let lost = members.last().filter(|_| options.lose).map(Member::stopper);
         tokio::spawn(async move {
@@ -173,10 +173,11 @@ tokio::spawn(stop_on_signals(stoppers.clone()));
         });
         // If one member fails, the demo ends, because an incomplete cluster would be confusing.
         let mut trouble = None;
-        let mut running: tokio::task::JoinSet<_> = members.into_iter().map(|mut member| async move { member.ended().await }).collect();
-while let Some(ended) = running.join_next().await {
-if let Err(wrong) = ended? {
-stoppers.iter().for_each(|stopper| stopper.stop());
+        let mut running: tokio::task::JoinSet<_> =
+            members.into_iter().map(|mut member| async move { member.ended().await }).collect();
+        while let Some(ended) = running.join_next().await {
+            if let Err(wrong) = ended? {
+                stoppers.iter().for_each(|stopper| stopper.stop());
                 trouble.get_or_insert(wrong);
             }
         }

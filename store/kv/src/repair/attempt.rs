@@ -78,8 +78,8 @@ impl Attempt {
     pub(super) fn read_group(&mut self) {
         assert!(self.group.is_empty() && self.rewritten.is_empty(), "the previous group is done");
         let arena = &self.view.arena;
-        let stubs = self.view.stubs().map(|(at, record)| (record.rev(), at));
-        let waiting = self.waiting.get_or_insert_with(|| arena.values.damaged_runs(stubs).into());
+        let stubs = || self.view.stubs().map(|(at, record)| (record.rev(), at));
+        let waiting = self.waiting.get_or_insert_with(|| arena.values.damaged_runs(stubs()).into());
         let (mut bytes, mut from_disk) = (0, Copier::waiting(Reader::salvaging()));
         while bytes < GROUP_BYTES_MAX
             && let Some((run, mut versions)) = waiting.pop_front()
