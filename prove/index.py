@@ -29,7 +29,7 @@ def row(part: Part, record: Record | None, status: str) -> str:
     result = [f"**{status}**"]
     commit = ""
     if record:
-        result += filter(None, [record.failure, record.result])
+        result += filter(None, [record.failure, record.misses and f"**{record.misses}**", record.result])
         commit = f"{record.commit}, {record.seconds // 60}:{record.seconds % 60:02}"
     command = "<br>".join(f"`{line.strip()}`" for line in re.sub(r"\\\n *", "", part.command).splitlines())
     cells = [f"`{part.name}`", " ".join(claim), ": ".join(result), commit, command]
@@ -40,6 +40,8 @@ def render(parts: list[Part], known: Records, checkout: Checkout) -> str:
     statuses = {part.name: records.status(part, known, checkout) for part in parts}
     counts = ", ".join(f"{count} {status}" for status, count in sorted(Counter(statuses.values()).items()))
     lines = [HEAD, f"The {len(parts)} parts at commit {checkout.commit}: **{counts}**."]
+    if missing := [f"`{part.name}`" for part in parts if part.name in known and known[part.name].misses]:
+        lines.append(f"These miss a speed goal, within a stated limit: {', '.join(missing)}.")
     for group in dict.fromkeys(part.groups[0] for part in parts):
         lines += ["", f"## {group}", "", "| part | claim | result | commit, min:s | command |", "|---|---|---|---|---|"]
         lines += [row(part, known.get(part.name), statuses[part.name]) for part in parts if part.groups[0] == group]

@@ -1,5 +1,6 @@
 """Takes a part's result, the figures of its goals and its section of a page from the command's output."""
 
+import math
 import re
 from itertools import groupby
 
@@ -10,7 +11,9 @@ def result(part: Part, output: str) -> str:
     return "; ".join(" ".join(match.split()) for match in re.findall(part.result, output, re.MULTILINE))
 
 
-def check(goal: Goal, output: str) -> None:
+def check(goal: Goal, output: str) -> list[str]:
+    """Returns the misses that the goal tolerates, and fails at any other."""
+    misses = []
     figures = re.findall(goal.pattern, output, re.MULTILINE)
     if not figures:
         raise Failure(f"the output has no figure for the goal ({goal})")
@@ -19,10 +22,15 @@ def check(goal: Goal, output: str) -> None:
             value = float(figure.replace(",", ""))
         except ValueError:
             raise Failure(f"{figure} is no number ({goal})") from None
-        is_high_enough = goal.at_least is None or value >= goal.at_least
-        is_low_enough = goal.at_most is None or value <= goal.at_most
-        if not (is_high_enough and is_low_enough):
-            raise Failure(f"{figure} misses the goal ({goal})")
+        lowest = -math.inf if goal.at_least is None else goal.at_least
+        highest = math.inf if goal.at_most is None else goal.at_most
+        if lowest <= value <= highest:
+            continue
+        miss = f"{figure} misses the goal ({goal})"
+        if goal.tolerated is None or not min(lowest, goal.tolerated) <= value <= max(highest, goal.tolerated):
+            raise Failure(miss)
+        misses.append(f"{miss}, within the limit of {goal.tolerated:g}")
+    return misses
 
 
 def markers(part: Part) -> tuple[str, str]:

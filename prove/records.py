@@ -19,6 +19,7 @@ class Record:
     result: str = ""
     failure: str = ""
     seconds: int = 0
+    misses: str = ""
 
 
 Records = dict[str, Record]

@@ -35,6 +35,8 @@ class Goal:
     pattern: str
     at_least: float | None = None
     at_most: float | None = None
+    # For a speed goal that is known to be missed: the worst figure that does not fail the part.
+    tolerated: float | None = None
 
     def __str__(self) -> str:
         bounds = [("at least", self.at_least), ("at most", self.at_most)]
@@ -83,6 +85,8 @@ def parse_part(table: dict[str, Any], needs: dict[str, Need]) -> Part:
     for goal in part.goals:
         if re.compile(goal.pattern).groups != 1 or (goal.at_least is None and goal.at_most is None):
             raise ValueError("a goal needs a bound, and a pattern with one capture")
+        if goal.tolerated is not None and not (part.limit and "benchmarks" in part.groups):
+            raise ValueError("only a benchmark may tolerate a missed goal, and its limit must give the cause")
     return part
 
 

@@ -78,7 +78,7 @@ class Runner:
                 for line in log.read_text(errors="replace").splitlines()[-15:]:
                     print(f"    {line}")
         outcome = f"FAILED: {record.failure}" if record.failure else f"passed in {record.seconds} s"
-        print(": ".join(filter(None, [part.name, outcome, record.result])), flush=True)
+        print(": ".join(filter(None, [part.name, outcome, record.misses, record.result])), flush=True)
         if is_trial(part):
             print(f"{part.name}: not recorded, because a prebuilt program was used", flush=True)
         elif Checkout(self.root).fingerprint(part) != record.fingerprint:
@@ -109,5 +109,4 @@ class Runner:
         if part.section:
             path = self.root / part.section
             path.write_text(output.with_section(part, path.read_text(), text))
-        for goal in part.goals:
-            output.check(goal, text)
+        record.misses = "; ".join(miss for goal in part.goals for miss in output.check(goal, text))

@@ -8,7 +8,12 @@ from pathlib import Path
 from .register import Part
 
 # No build of the program reads these, so they count only for the parts whose commands name them.
-TOOLING = ("packages/", "prove/", ".ci/", ".github/", "justfile", "xtask", "fuzz/", "examples/nodes", "examples/servers")
+TOOLING = ("prove/", ".ci/", ".github/", "justfile")
+# The same, but tests read them. Each has the word that names it.
+BESIDE_PROGRAM = {path: path for path in ("packages/", "xtask", "fuzz/", "examples/nodes", "examples/servers")} | {
+    "lab/failover/": "synod-failover",
+    "lab/tls-features/": "tls-features",
+}
 # The program's command line, and how it is built.
 PROGRAM = ("Cargo.toml", "Cargo.lock", ".cargo/", "cli/Cargo.toml", "cli/src/", "proto/")
 TEST_SOURCE = re.compile(r"/tests/.*\.rs$")
@@ -44,7 +49,8 @@ def files_of(root: Path, part: Part, files: list[str]) -> list[str]:
     commands = with_scripts(root, " ".join([part.command, *(need.command for need in part.needs)]))
     scripts = set(SCRIPT.findall(commands))
     runs_tests = not part.crate and any(word in commands for word in ("cargo test", "--example"))
-    unused = () if runs_tests else tuple(prefix for prefix in TOOLING if prefix not in commands)
+    optional = {path: path for path in TOOLING} | ({} if runs_tests else BESIDE_PROGRAM)
+    unused = tuple(path for path, word in optional.items() if word not in commands.replace("$TARGET/prove/", ""))
     within = (*PROGRAM, *(f"{crate}/" for crate in crates_below(root, part.crate))) if part.crate else ("",)
 
     def counts(path: str) -> bool:

@@ -86,6 +86,7 @@ class RunnerTest(unittest.TestCase):
         self.commit(part("b", "echo got 1 bench/outer"), part("s", crate="sim"), part("t", "echo got 1 cargo test"))
         self.prove(0)
         changes = {"core/src/a.rs": "bst", "front/src/a.rs": "bt", "core/tests/a.rs": "t", "Cargo.lock": "bst"}
+        changes |= {"lab/failover/src/a.rs": "t", "justfile": ""}
         for path, due in (changes | {"bench/inner": "b", "bench/rig.py": "b", "bench/other": ""}).items():
             self.write(path, "changed")
             self.assertCountEqual(self.prove(0), due, path)
@@ -141,6 +142,17 @@ class RunnerTest(unittest.TestCase):
         self.assertIn("**10 failed, 1 passed**", self.read(INDEX))
         for reason in failures:
             self.assertIn(f"**failed**: {reason}", self.read(INDEX))
+
+    def test_a_tolerated_miss_is_shown_and_a_worse_one_fails(self) -> None:
+        goal = "goals = [{ what = 'n', pattern = 'got (.)', at_most = 5, tolerated = 7 }]\n"
+        self.commit(part("n{each}", "echo got {each}", each=["5", "7", "8"], groups=["benchmarks"], limit="syncs.") + goal)
+        self.prove(1)
+        self.assertIn("1 failed n8", self.output)
+        for text in ("within a stated limit: `n7`.", "**7 misses the goal (n: at most 5), within the limit of 7**"):
+            self.assertIn(text, self.read(INDEX))
+        self.commit(part("a", limit="none.") + goal)
+        self.assertEqual(self.prove(1), [])
+        self.assertIn("only a benchmark", self.output)
 
     def test_a_prebuilt_program_leaves_no_record_and_no_page(self) -> None:
         self.commit(part("a", f'"$PROGRAM" got 3 | tee {PAGE}', needs=["build"], pages=[PAGE]))
