@@ -50,6 +50,11 @@ pub trait Described: Protocol {
     /// Sets an option by name. Returns false if there is no such option, or the value is invalid.
     fn set_option(options: &mut Self::Options, name: &str, value: &str) -> bool;
 
+    /// Why the protocol cannot run with this combination of options.
+    fn conflict_of(_options: &Self::Options) -> Option<String> {
+        None
+    }
+
     /// The values of the option `mutant`, each with a description.
     #[must_use]
     fn mutants() -> Vec<(&'static str, &'static str)>;

@@ -39,6 +39,10 @@ macro_rules! describe {
                 options.set(name, value)
             }
 
+            fn conflict_of(options: &Self::Options) -> Option<String> {
+                options.check().err().map(|error| error.to_string())
+            }
+
             fn mutants() -> Vec<(&'static str, &'static str)> {
                 use $crate::$module::Mutant;
                 Mutant::ALL.iter().map(|mutant| (mutant.name(), mutant.story().trim())).collect()

@@ -62,6 +62,14 @@ pub enum RunOptionsError {
         /// The value.
         value: String,
     },
+    /// The given options contradict each other, or those that the seed has drawn.
+    #[error("the options conflict in seed {seed}, which draws those that are not given: {cause}")]
+    Conflict {
+        /// The seed.
+        seed: u64,
+        /// The rule that they break.
+        cause: String,
+    },
     /// The protocol does not support this number of replicas.
     #[error("{protocol} cannot run on {nodes} replicas: {low} to {high} are possible")]
     Nodes {
@@ -104,6 +112,9 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
             let (name, value) = (name.clone(), value.clone());
             return Err(RunOptionsError::Option { protocol: F::NAME, name, value });
         }
+    }
+    if let Some(cause) = F::Protocol::conflict_of(&options) {
+        return Err(RunOptionsError::Conflict { seed, cause });
     }
     let election = F::election_timeout(&options);
 

@@ -35,6 +35,8 @@ fn impossible_options_are_refused() {
     assert_eq!(refused.to_string(), "raft cannot run on 10 replicas: 1 to 9 are possible");
     let odd = RunOptions { options: vec![("colour".to_owned(), "red".to_owned())], ..RunOptions::default() };
     assert!(matches!(RAFT.draw(1, &odd), Err(RunOptionsError::Option { .. })));
+    let slow = RunOptions { options: vec![("heartbeat".into(), "100s".into())], ..RunOptions::default() };
+    assert!(matches!(RAFT.draw(1, &slow), Err(RunOptionsError::Conflict { seed: 1, .. })));
 }
 
 /// A disk with a trap for a permanent failure counts as lost: otherwise another one could be wiped, and two of
