@@ -14,7 +14,7 @@ use synod_wal::{Disk, DiskFile};
 
 use crate::cache::Cache;
 
-const PREFIX: &str = "values-";
+pub(crate) const PREFIX: &str = "values-";
 pub(crate) const HEADER: &[u8; 12] = b"SYNODVAL\x01\0\0\0";
 
 pub(crate) fn name(number: u64) -> String {

@@ -14,7 +14,7 @@ const SLACK_BYTES: u64 = 64 << 10;
 impl Files {
     /// Measures the free space.
     pub(crate) fn measure(&self) -> Volume {
-        let (space, unsealed) = (self.disk.space(&segment::name(0)), self.unsealed_bytes());
+        let (space, unsealed) = (self.disk.space(segment::PREFIX), self.unsealed_bytes());
         let mut volume = self.volume.lock();
         volume.space = space;
         let (free, reserve) = (volume.free(), volume.reserve(&self.options));

@@ -117,13 +117,13 @@ impl Family for Simulated<Pbft> {
         let at = Index(executed.0 + 1 + rng.below(8));
         let point = Point { at, history: fancy(rng) };
         let base = Arc::new(Base { point, ..Base::default() });
-        let (keys, sum) = (Keys::from_names().of(lie.from), fancy(rng));
+        let (keys, sum) = (keys_of(lie.from), fancy(rng));
         let proof = vec![(lie.from, keys.sign(Subject::Saved, sum))];
         Some((at, Sealed::new(Message::InstallSnapshot { base, sum, proof }, lie.to, &keys)))
     }
 
     fn bend(sealed: &Sealed, lie: Lie<'_, Sealed>, rng: &mut Rng) -> Option<Sealed> {
-        let keys = Keys::from_names().of(lie.from);
+        let keys = keys_of(lie.from);
         let bent = bend(&sealed.message, &lie, &keys, rng)?;
         // Sometimes the MAC is wrong as well.
         Some(if rng.chance(0.95) {
@@ -267,6 +267,12 @@ fn agreed(
     }
 }
 
+/// The keys are kept, because deriving them takes longer than the rest of a lie.
+fn keys_of(liar: NodeId) -> Keys {
+    thread_local!(static ALL: Keys = Keys::from_names());
+    ALL.with(|all| all.of(liar))
+}
+
 fn fancy(rng: &mut Rng) -> Digest {
     digest(&[&rng.next_u64().to_le_bytes()])
 }
@@ -277,7 +283,7 @@ fn forged(certificate: &Certificate, liar: NodeId, rng: &mut Rng) -> Certificate
     match rng.below(4) {
         0 => {
             let point = Point { at: Index(certificate.point.at.0 + 40), history: fancy(rng) };
-            let signature = Keys::from_names().of(liar).sign(Subject::Checkpoint, point.digest());
+            let signature = keys_of(liar).sign(Subject::Checkpoint, point.digest());
             let count = certificate.signatures.len().max(3);
             certificate = Certificate { point, signatures: vec![(liar, signature); count] };
         }
@@ -297,7 +303,7 @@ fn bend_view_change(said: &ViewChange, lie: &Lie<'_, Sealed>, rng: &mut Rng) -> 
             claim.digest = Proposal::null().digest();
             claim.view = View(bent.view.0 - 1);
         }
-        bent.signature = Keys::from_names().of(lie.from).sign(Subject::ViewChange, bent.digest());
+        bent.signature = keys_of(lie.from).sign(Subject::ViewChange, bent.digest());
         return bent;
     }
     match rng.below(6) {
@@ -326,7 +332,7 @@ fn bend_view_change(said: &ViewChange, lie: &Lie<'_, Sealed>, rng: &mut Rng) -> 
     }
     if rng.chance(0.8) {
         bent.replica = lie.from;
-        bent.signature = Keys::from_names().of(lie.from).sign(Subject::ViewChange, bent.digest());
+        bent.signature = keys_of(lie.from).sign(Subject::ViewChange, bent.digest());
     }
     bent
 }
@@ -355,6 +361,6 @@ fn bend_new_view(new_view: &NewView, lie: &Lie<'_, Sealed>) -> NewView {
             bent.view_changes.pop();
         }
     }
-    bent.signature = Keys::from_names().of(lie.from).sign(Subject::NewView, bent.digest());
+    bent.signature = keys_of(lie.from).sign(Subject::NewView, bent.digest());
     bent
 }
