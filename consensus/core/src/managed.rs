@@ -1,6 +1,7 @@
 //! What a node needs of a replicated state, beyond applying commands: a table of the members, and optionally leases.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +13,11 @@ use crate::{Lineage, NodeId, Time, Vector};
 pub trait Managed {
     /// The members' attributes, by node ID.
     fn member_table(&self) -> &BTreeMap<u64, MemberAttributes>;
+
+    /// The same table. The node looks for changes at every flush, which costs nothing if it gets the same allocation again.
+    fn shared_member_table(&self) -> Arc<BTreeMap<u64, MemberAttributes>> {
+        Arc::new(self.member_table().clone())
+    }
 
     /// The payload of a command of the node itself.
     fn encode(command: NodeCommand) -> Bytes;

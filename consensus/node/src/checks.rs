@@ -119,7 +119,7 @@ mod tests {
         };
         let mut table: BTreeMap<_, _> = (1..=6).map(stored).collect();
         table.insert(5, MemberAttributes::default());
-        roster.set_table(&table, Level::UNANNOUNCED);
+        roster.set_table(table.into(), Level::UNANNOUNCED);
         roster
     }
 

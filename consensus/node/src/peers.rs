@@ -50,7 +50,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let roster = &mut self.roster;
         self.replica
             .machine_mut()
-            .with_state(|state| roster.set_table(state.member_table(), state.level_in_use()));
+            .with_state(|state| roster.set_table(state.shared_member_table(), state.level_in_use()));
         self.update_peers(now);
         if P::CHANGES_MEMBERS {
             self.bury(now);

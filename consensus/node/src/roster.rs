@@ -7,6 +7,7 @@
 //! A peer of an older release is barred if it could be sent a command that it does not know.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use synod_core::Level;
@@ -119,7 +120,7 @@ pub(crate) struct Roster {
     in_force: Members,
     latest: Members,
     /// A copy of the store's table, and the level of its state.
-    table: BTreeMap<u64, MemberAttributes>,
+    table: Arc<BTreeMap<u64, MemberAttributes>>,
     level_in_use: Level,
     /// Everybody who was in force during this run.
     former: BTreeSet<NodeId>,
@@ -160,7 +161,7 @@ impl Roster {
             founders,
             in_force: Members::default(),
             latest: Members::default(),
-            table: BTreeMap::new(),
+            table: Arc::default(),
             level_in_use: Level::UNANNOUNCED,
             former: BTreeSet::new(),
             known,
@@ -231,7 +232,7 @@ impl Roster {
 
     /// Those who have left, and have no tombstone yet.
     pub(crate) fn unburied(&self) -> BTreeSet<NodeId> {
-        let stored = self.table.keys().copied().map(NodeId);
+        let stored = self.table.iter().filter(|(_, it)| !it.is_tombstone()).map(|(id, _)| NodeId(*id));
         let all = stored.chain(self.former.iter().copied()).chain(self.founders.voters.iter().copied());
         all.filter(|id| {
             self.has_left(*id) && !self.attributes(*id).is_some_and(MemberAttributes::is_tombstone)
@@ -373,10 +374,11 @@ impl Roster {
     }
 
     /// Takes the store's table of members, and the level of its state.
-    pub(crate) fn set_table(&mut self, table: &BTreeMap<u64, MemberAttributes>, level_in_use: Level) {
-        if *table != self.table || level_in_use != self.level_in_use {
-            (self.table, self.level_in_use, self.is_dirty) = (table.clone(), level_in_use, true);
-        }
+    pub(crate) fn set_table(&mut self, table: Arc<BTreeMap<u64, MemberAttributes>>, level_in_use: Level) {
+        // The table grows with every member that is ever removed.
+        let is_same = Arc::ptr_eq(&table, &self.table) || table == self.table;
+        self.is_dirty |= !is_same || level_in_use != self.level_in_use;
+        (self.table, self.level_in_use) = (table, level_in_use);
     }
 
     /// The peers and the barred ones among them, if they have changed since the last call.
@@ -471,7 +473,7 @@ mod tests {
         assert_eq!((greet(&mut roster, 7, Level::CURRENT), peers(&roster)), (Ok(()), vec![1, 2, 7]));
         assert!(roster.update(at(100), Context::default()).is_none(), "it may lead the way to the cluster");
         assert!(roster.update(at(100), CURRENT).is_some() && peers(&roster) == [1, 2]);
-        roster.set_table(&BTreeMap::from([(7, MemberAttributes::default())]), Level::UNANNOUNCED);
+        roster.set_table(BTreeMap::from([(7, MemberAttributes::default())]).into(), Level::UNANNOUNCED);
         assert_eq!(greet(&mut roster, 7, Level::CURRENT), Err(Rejection::Removed(NodeId(7))));
         let refused = (100..200).filter(|id| greet(&mut roster, *id, Level::CURRENT).is_err()).count();
         assert_eq!(refused, 100 - GUESTS_MAX);
@@ -487,7 +489,7 @@ mod tests {
         {
             assert_eq!((greet(&mut roster, 2, level), roster.member_below(Level::USERS)), (Ok(()), missing));
         }
-        roster.set_table(&BTreeMap::new(), Level::USERS);
+        roster.set_table(BTreeMap::new().into(), Level::USERS);
         assert_eq!(greet(&mut roster, 2, Level::UNANNOUNCED), Err(Rejection::Older(NodeId(2))));
         assert_eq!((greet(&mut roster, 2, Level::USERS), roster.barred.len()), (Ok(()), 0));
     }
@@ -502,7 +504,7 @@ mod tests {
         greet(&mut roster, 2, Level::USERS).expect("a founder");
         assert_eq!(roster.member_below(Level::USERS), Some(NodeId(3)));
         let started = MemberAttributes { client_urls: vec!["url".to_owned()], ..MemberAttributes::default() };
-        roster.set_table(&BTreeMap::from([(1, started.clone()), (2, started)]), Level::UNANNOUNCED);
+        roster.set_table(BTreeMap::from([(1, started.clone()), (2, started)]).into(), Level::UNANNOUNCED);
         assert_eq!(roster.member_below(Level::USERS), None);
         assert_eq!(greet(&mut roster, 3, Level::UNANNOUNCED), Err(Rejection::Older(NodeId(3))));
     }
@@ -512,7 +514,7 @@ mod tests {
     fn an_older_release_may_stay_but_not_join() {
         let mut roster = roster();
         let added = MemberAttributes { peer_urls: vec!["url 3".to_owned()], ..MemberAttributes::default() };
-        roster.set_table(&BTreeMap::from([(3, added)]), Level::USERS);
+        roster.set_table(BTreeMap::from([(3, added)]).into(), Level::USERS);
         assert_eq!(greet(&mut roster, 2, Level::UNANNOUNCED), Ok(()));
         assert_eq!(greet(&mut roster, 3, Level::UNANNOUNCED), Err(Rejection::Older(NodeId(3))));
     }

@@ -168,7 +168,7 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         let members = synod_core::Protocol::members_in_force(running.replica().protocol());
         let Some(running) = &mut self.node(id).running else { return };
-        let stored = running.member.machine_mut().with_state(|state| state.member_table().clone());
+        let stored = running.member.machine_mut().with_state(|state| state.shared_member_table());
         let lacks = |member: &NodeId| {
             self.nodes[member.0 as usize - 1].joined == Joined::Requested
                 && stored.get(&member.0).is_none_or(|attributes| attributes.peer_urls.is_empty())

@@ -75,7 +75,7 @@ pub(crate) enum Receipt {
 pub(crate) struct Replicated {
     shared: Arc<SharedState>,
     host: Arc<dyn StateHost>,
-    members: BTreeMap<u64, MemberAttributes>,
+    members: Arc<BTreeMap<u64, MemberAttributes>>,
     lineage: Lineage,
     /// Whether this run has read the postcard format since the last named command.
     has_postcard: bool,
@@ -97,7 +97,7 @@ impl Replicated {
         Replicated {
             shared,
             host,
-            members: BTreeMap::new(),
+            members: Arc::default(),
             lineage: Lineage::default(),
             has_postcard: false,
             named_from: Index::ZERO,
@@ -155,7 +155,7 @@ impl Replicated {
     }
 
     fn change_members(&mut self, change: impl FnOnce(&mut BTreeMap<u64, MemberAttributes>)) {
-        change(&mut self.members);
+        change(Arc::make_mut(&mut self.members));
         self.shared.members.lock().clone_from(&self.members);
     }
 
@@ -285,6 +285,10 @@ impl Application for Replicated {
 }
 
 impl Managed for Replicated {
+    fn shared_member_table(&self) -> Arc<BTreeMap<u64, MemberAttributes>> {
+        self.members.clone()
+    }
+
     fn member_table(&self) -> &BTreeMap<u64, MemberAttributes> {
         &self.members
     }

@@ -161,7 +161,7 @@ impl Store {
             // A value that cannot be read makes the digest differ.
             let _ = view.arena.with_value(&record, add);
         }
-        for (node, attributes) in &self.members {
+        for (node, attributes) in self.members() {
             sum = mix(sum ^ node);
             sum = mix(sum ^ u64::from(crc32c::crc32c(&WireAttributes(attributes.clone()).to_bytes())));
         }
@@ -243,13 +243,13 @@ impl Store {
             Op::Compact { .. } => self.count(Ok(OpReply::Compact)),
             Op::MemberPublish { node, attributes } => {
                 if self.is_latest(*node, mark) {
-                    self.members.insert(*node, attributes.clone());
+                    self.members_mut().insert(*node, attributes.clone());
                 }
                 self.count(Ok(OpReply::Done))
             }
             Op::MemberForget { node } => {
                 if self.is_latest(*node, mark) {
-                    self.members.remove(node);
+                    self.members_mut().remove(node);
                 }
                 self.count(Ok(OpReply::Done))
             }

@@ -36,7 +36,7 @@ impl Store {
             add(alarm.member);
             add(alarm.kind as u64);
         }
-        for (node, attributes) in &self.members {
+        for (node, attributes) in self.members() {
             add(*node);
             add(crc32c::crc32c(&WireAttributes(attributes.clone()).to_bytes()).into());
         }

@@ -38,7 +38,7 @@ impl Store {
         if self.convergent.is_some() {
             return Err(bad("it was written by a protocol without a total order"));
         }
-        self.members.clear();
+        self.members_mut().clear();
         self.alarms.clear();
         self.lineage = Lineage::default();
         self.clients = Clients::default();

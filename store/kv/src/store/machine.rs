@@ -49,7 +49,7 @@ impl Machine for Store {
                 .map(|(id, lease)| (id, lease.ttl, lease.remaining))
                 .collect(),
             alarms: self.alarms.clone(),
-            members: self.members.clone(),
+            members: self.members().clone(),
             quota: self.quota,
             quotas: self.mvcc.quotas.table().filter(|_| !Mutant::SnapshotForgetsQuotas.is_on()),
             applied: self.applied,
@@ -137,7 +137,7 @@ impl Store {
             }
         }
         self.alarms = state.alarms;
-        self.members = state.members;
+        self.members = state.members.into();
         if state
             .convergent
             .as_ref()

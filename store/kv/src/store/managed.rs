@@ -1,6 +1,7 @@
 //! The store as the state of a node: the table of members, alarms of removed ones, background work and leases.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,6 +36,10 @@ impl Store {
 impl Managed for Store {
     fn lineage(&self) -> Option<&Lineage> {
         Some(&self.lineage)
+    }
+
+    fn shared_member_table(&self) -> Arc<BTreeMap<u64, MemberAttributes>> {
+        self.members.clone()
     }
 
     fn member_table(&self) -> &BTreeMap<u64, MemberAttributes> {

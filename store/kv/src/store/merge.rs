@@ -72,7 +72,7 @@ impl Store {
                 (their, theirs.members.get(&node))
             };
             both.members.extend(mark.map(|mark| (node, *mark)));
-            self.members.extend(attributes.map(|attributes| (node, attributes.clone())));
+            self.members_mut().extend(attributes.map(|attributes| (node, attributes.clone())));
         }
         self.quota = ours.quota;
     }

@@ -80,7 +80,7 @@ pub struct Store {
     pub(crate) mvcc: Mvcc,
     pub(crate) leases: Leases,
     pub(crate) alarms: BTreeSet<Alarm>,
-    pub(crate) members: BTreeMap<u64, MemberAttributes>,
+    pub(crate) members: Arc<BTreeMap<u64, MemberAttributes>>,
     pub(crate) quota: u64,
     pub(crate) applied: Index,
     pub(crate) lineage: Lineage,
@@ -123,7 +123,7 @@ impl Store {
             mvcc: Mvcc::new(),
             leases: Leases::default(),
             alarms: BTreeSet::new(),
-            members: BTreeMap::new(),
+            members: Arc::default(),
             quota: QUOTA_BYTES_DEFAULT,
             applied: Index::ZERO,
             lineage: Lineage::default(),
@@ -201,11 +201,11 @@ impl Store {
             }
             Op::Alarm(action) => Ok(OpReply::Alarm(self.alarm(*action))),
             Op::MemberPublish { node, attributes } => {
-                self.members.insert(*node, attributes.clone());
+                self.members_mut().insert(*node, attributes.clone());
                 Ok(OpReply::Done)
             }
             Op::MemberForget { node } => {
-                self.members.remove(node);
+                self.members_mut().remove(node);
                 self.alarms.retain(|alarm| alarm.member != *node);
                 Ok(OpReply::Done)
             }
@@ -515,6 +515,10 @@ impl Store {
     #[must_use]
     pub fn members(&self) -> &BTreeMap<u64, MemberAttributes> {
         &self.members
+    }
+
+    fn members_mut(&mut self) -> &mut BTreeMap<u64, MemberAttributes> {
+        Arc::make_mut(&mut self.members)
     }
 
     /// The current quota; 0: none.
