@@ -267,6 +267,7 @@ async fn serve<P: Served>(
     drop(lock);
     tracing::info!(
         name = settings.name,
+        release = env!("CARGO_PKG_VERSION"),
         member_id = %membership.member,
         cluster_id = format!("{:x}", membership.cluster),
         data_dir = %settings.data_dir.display(),

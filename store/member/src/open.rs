@@ -51,6 +51,7 @@ wal_dir.display(), settings.data_dir.display(), paths.state.display())).into());
     let locked = RealDisk::open(&paths.state)?;
     let log_dir = settings.wal_dir.as_ref().unwrap_or(&paths.log);
     log_move::run(&paths.log, log_dir)?;
+    layout::warn_of_leftovers(&settings.data_dir, log_dir);
     let state = match () {
         () if !membership.was_known => DirectoryState::New,
         () if membership.restored_records.is_some() => DirectoryState::Restored,

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use synod_wal::RealDisk;
 
-use super::files::{create_dir, names, rename};
+use super::files::{create_dir, is_same, names, rename};
 use super::paths::{MEMBER, Paths, UPGRADING};
 use crate::error::{DataDirError, MemberError};
 use crate::identity_file::Membership;
@@ -65,11 +65,14 @@ fn prepare(data_dir: &Path) -> Result<Vec<(PathBuf, PathBuf)>, DataDirError> {
 }
 
 /// Reports files of the flat layout that stayed behind when an operator replaced or deleted `member`.
-pub(super) fn warn_of_leftovers(data_dir: &Path) {
-    let files = names(data_dir, &["log-0", "snapshot-0"]).unwrap_or_default();
+/// With a wrong flag they may be a member's only data, so the message does not advise deleting them.
+pub(crate) fn warn_of_leftovers(data_dir: &Path, log_dir: &Path) {
+    let prefixes: &[&str] =
+        if is_same(data_dir, log_dir) { &["snapshot-0"] } else { &["log-0", "snapshot-0"] };
+    let files = names(data_dir, prefixes).unwrap_or_default();
     if !files.is_empty() {
         let (data_dir, files) = (data_dir.display(), files.join(", "));
-        tracing::warn!(%data_dir, files, "ignoring files of an earlier member outside member/; they can be deleted");
+        tracing::warn!(%data_dir, files, "ignoring files outside member/: an earlier member has left them, or --data-dir or --wal-dir is wrong");
     }
 }
 
@@ -114,6 +117,18 @@ mod tests {
             }
             assert_eq!(Membership::read(&Paths::of(dir)).expect("intact").expect("a member").cluster, 5);
             assert_eq!(names(dir, &[""]).expect("listed"), [MEMBER, "pbft.key"], "after {done} steps");
+        }
+    }
+
+    #[test]
+    fn a_member_directory_is_no_data_directory() {
+        let (ours, etcds) = (flat_directory(), tempfile::tempdir().expect("a directory"));
+        upgrade(ours.path()).expect("upgraded");
+        fs::create_dir_all(etcds.path().join("member/snap")).expect("created");
+        fs::write(etcds.path().join("member/snap/db"), "").expect("written");
+        for dir in [ours.path().join(MEMBER), etcds.path().join(MEMBER)] {
+            let error = settle(&dir, &LayoutLock::take(&dir).expect("locked")).expect_err("refused");
+            assert!(error.to_string().contains("--data-dir must name"), "{error}");
         }
     }
 

@@ -24,6 +24,7 @@ use synod_etcd_files::directory as etcd;
 use synod_wal::LogError;
 
 use self::files::{create_data_dir, failed, rename};
+pub(crate) use self::flat::warn_of_leftovers;
 pub(crate) use self::paths::Paths;
 use self::paths::{IDENTITY, MEMBER, RESTORING, UPGRADING};
 use crate::error::{DataDirError, MemberError};
@@ -99,13 +100,20 @@ impl LayoutLock {
 /// Brings a data directory into the current layout, and completes what a crash has interrupted.
 ///
 /// # Errors
-/// If the directory holds an incomplete restore or a mixture of two members, or the disk fails.
+/// If the directory is itself a `member/`, holds an incomplete restore or a mixture of two members, or the disk fails.
 pub(crate) fn settle(data_dir: &Path, _: &LayoutLock) -> Result<(), MemberError> {
     let paths = Paths::of(data_dir);
     if flat::is_flat(data_dir) {
         return flat::upgrade(data_dir);
     }
     if fs::symlink_metadata(&paths.state).is_err() {
+        if paths::is_member_directory(data_dir) {
+            return Err(DataDirError::Mismatch(format!(
+                "{} holds the files of a member/ directory: --data-dir must name the directory that contains member/",
+                data_dir.display()
+            ))
+            .into());
+        }
         for staged in [UPGRADING, RESTORING].map(|name| Paths::within(data_dir.join(name))) {
             if staged.identity.exists() {
                 return Ok(rename(&staged.state, &paths.state)?);
@@ -124,7 +132,6 @@ pub(crate) fn settle(data_dir: &Path, _: &LayoutLock) -> Result<(), MemberError>
     } else if paths.identity.exists() && etcd_files(data_dir).is_some() {
         return Err(mixed(&paths.state).into());
     }
-    flat::warn_of_leftovers(data_dir);
     Ok(())
 }
 

@@ -21,6 +21,12 @@ pub(super) const RESTORING: &str = "member.restore";
 /// The staging directory of an upgrade from the flat layout.
 pub(super) const UPGRADING: &str = "member.upgrade";
 
+/// Whether this is a `member/` directory of Synod or etcd, under any name.
+pub(super) fn is_member_directory(dir: &Path) -> bool {
+    let snap = dir.join(ETCD_BARRIER);
+    snap.is_file() && dir.join(IDENTITY).is_file() || snap.join("db").is_file()
+}
+
 /// The places of one member's files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Paths {
