@@ -172,11 +172,12 @@ class Member:
 
 
 def find_rig(program: Path) -> str:
-    """The program that SYNOD_RIG names, or the one next to the tested program, or a new build."""
+    """The program that SYNOD_RIG names, or the one next to the tested program or to SYNOD, or a new build."""
     if named := os.environ.get("SYNOD_RIG"):
         return named
-    if (beside := program.with_name("synod-rig")).is_file():
-        return str(beside)
+    for neighbour in (program, Path(os.environ.get("SYNOD") or program)):
+        if (beside := neighbour.with_name("synod-rig")).is_file():
+            return str(beside)
     build = ["cargo", "build", "--package=synod-rig", "--message-format=json-render-diagnostics"]
     messages = map(json.loads, subprocess.check_output(build, cwd=ROOT).splitlines())
     return next(str(message["executable"]) for message in messages if message.get("executable"))
