@@ -302,6 +302,9 @@ impl PrimaryBackup {
             }
             Stage::Accepting { next, accepted } if accepted.len() >= majority(all) => {
                 let next = next.clone();
+                if next.primary == self.view.primary && next.primary != Some(self.id) {
+                    self.reinstated.add(self.decided);
+                }
                 self.proclaim(&next, out);
                 self.learn(next, out);
             }

@@ -111,6 +111,7 @@ pub struct PrimaryBackup {
     view_lsn: Lsn,
     /// The last view in which the primary changed.
     succeeded_in: ViewNumber,
+    reinstated: succession::Reinstatements,
     /// This replica's promises and accepted value for the next one.
     register: Register,
     /// Its own attempt at it.

@@ -68,6 +68,8 @@ synod_core::mutants! {
     IgnoresOlderSnapshot,
     /// A member that has accepted the next view confirms the old primary again, once that has a higher ballot.
     ConfirmsReplacedPrimary,
+    /// An asynchronous primary that reaches no majority is chosen again and again, because its log is the longest.
+    ReinstatesForEver,
 }
 
 has_mutants!(PrimaryBackup);
@@ -195,9 +197,15 @@ impl PrimaryBackup {
         !self.is_unheard() || self.has(Mutant::UnheardOutbids)
     }
 
-    /// Any backup of a synchronous view is a better successor than the primary that has just failed.
+    /// Any backup of a synchronous view is a better successor than the primary that has just failed. A backup of an
+    /// asynchronous view may lack decisions, so the primary first gets further tries.
     pub(super) fn prefers_backups(&self) -> bool {
-        self.view.replication == Replication::Sync && !self.has(Mutant::PrimarySucceedsItself)
+        match self.view.replication {
+            Replication::Sync => !self.has(Mutant::PrimarySucceedsItself),
+            Replication::Async => {
+                self.reinstated.are_exhausted(self.decided) && !self.has(Mutant::ReinstatesForEver)
+            }
+        }
     }
 
     /// A member confirms no primary that it may have helped to replace.

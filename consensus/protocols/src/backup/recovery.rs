@@ -77,6 +77,7 @@ impl PrimaryBackup {
             heard: start.is_restart.then_some(now),
             election_due: now,
             succeeded_in: Default::default(),
+            reinstated: Default::default(),
             suspicions: Default::default(),
             disk: Disk::new(found.log.last().index),
             decided,

@@ -20,6 +20,27 @@ use super::primary::LeaderState;
 use super::{Part, PrimaryBackup};
 use crate::flow::{Compacting as _, LeaderBased as _, Transfer, begin_transfer};
 
+/// How often a member chooses the same asynchronous primary again while nothing is decided.
+const REINSTATEMENTS_MAX: u32 = 2;
+
+/// The takeovers in which this replica has chosen the old primary again, since the last decision.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Reinstatements {
+    decided: Index,
+    count: u32,
+}
+
+impl Reinstatements {
+    pub(super) fn add(&mut self, decided: Index) {
+        let before = if self.decided == decided { self.count } else { 0 };
+        *self = Reinstatements { decided, count: before.saturating_add(1) };
+    }
+
+    pub(super) fn are_exhausted(self, decided: Index) -> bool {
+        self.decided == decided && self.count >= REINSTATEMENTS_MAX
+    }
+}
+
 impl PrimaryBackup {
     /// The view after a failed primary, given these promises; `None` if none comes from the last view.
     pub(super) fn takeover(&self, promises: &BTreeMap<NodeId, Promise>) -> Option<View> {
@@ -28,8 +49,9 @@ impl PrimaryBackup {
         let mut backups: BTreeSet<NodeId> =
             view.all().filter(|node| *node != primary && promises.contains_key(node)).collect();
         self.pad(&mut backups, primary, members);
-        let heard = |node: NodeId| promises.get(&node).is_some_and(|promise| promise.last.is_some());
-        let may_lose = view.replication == Replication::Async && view.primary.is_some_and(|old| !heard(old));
+        let end = |node: NodeId| promises.get(&node)?.last.map(|last| (last.view, last.index));
+        let may_have_more = |old: NodeId| end(old).is_none() || end(old) > end(primary);
+        let may_lose = view.replication == Replication::Async && view.primary.is_some_and(may_have_more);
         let number = view.number.next();
         let loss = self.loss(number, may_lose);
         let replication = self.options.replication;
@@ -37,8 +59,7 @@ impl PrimaryBackup {
     }
 
     /// The replica of the last view with the longest log, which loses the fewest writes and has the least to resend.
-    /// But every replica of a synchronous view has all its decisions, and its primary has just failed to decide
-    /// more, perhaps because it can only reach this proposer.
+    /// But the old primary has just failed to decide more, perhaps because it can only reach this proposer.
     pub(super) fn furthest(&self, promises: &BTreeMap<NodeId, Promise>) -> Option<NodeId> {
         let view = &self.view;
         let eligible = promises.iter().filter(|(node, _)| view.contains(**node));
@@ -127,6 +148,7 @@ impl PrimaryBackup {
     pub(super) fn enter(&mut self, view: Arc<View>, out: &mut Output<Self>) {
         if view.primary != self.view.primary {
             self.succeeded_in = view.number;
+            self.reinstated = Reinstatements::default();
         }
         self.suspicions.follow(view.primary.unwrap_or_default(), view.number.0);
         self.revoke_reads_before(&view, out);

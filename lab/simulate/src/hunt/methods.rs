@@ -119,6 +119,7 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("primary-backup", "confirms-replaced-primary") => script!("primary-backup", "replaced-primary"),
         ("primary-backup", "unheard-outbids") => script!("primary-backup", "unheard"),
         ("primary-backup", "primary-succeeds-itself") => script!("primary-backup", "failed-primary"),
+        ("primary-backup", "reinstates-for-ever") => script!("primary-backup", "unreachable-primary"),
         ("primary-backup", "full-backup-takes-one") => script!("primary-backup", "full-backup"),
         ("primary-backup", "ignores-older-snapshot") => script!("primary-backup", "older-snapshot"),
         ("primary-backup", "promises-under-lease") => script!("primary-backup", "leased-backup"),
