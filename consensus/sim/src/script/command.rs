@@ -22,6 +22,7 @@ pub struct Runner<P: Protocol> {
     options: OptionParser<P>,
     bend: Option<Falsifier<P::Message>>,
     finality: fn(&P::Options) -> Finality,
+    conflict_of: fn(&P::Options) -> Option<String>,
     inputs_max: u64,
     hash: u64,
 }
@@ -37,7 +38,16 @@ impl<P: Protocol> Runner<P> {
     /// Creates a runner without a cluster: the script's first command starts it.
     pub fn new(order: Order, options: OptionParser<P>) -> Self {
         let finality = |_: &P::Options| Finality::Certain;
-        Runner { cluster: None, order, options, bend: None, finality, inputs_max: u64::MAX, hash: FNV_OFFSET }
+        Runner {
+            cluster: None,
+            order,
+            options,
+            bend: None,
+            finality,
+            conflict_of: |_| None,
+            inputs_max: u64::MAX,
+            hash: FNV_OFFSET,
+        }
     }
 
     /// Creates a runner for a protocol as the simulator knows it; where the protocol tolerates liars, a script may
@@ -46,7 +56,11 @@ impl<P: Protocol> Runner<P> {
     where
         P: Described,
     {
-        let runner = Runner { finality: F::finality, ..Runner::new(F::SCRIPTS, P::set_option) };
+        let runner = Runner {
+            finality: F::finality,
+            conflict_of: P::conflict_of,
+            ..Runner::new(F::SCRIPTS, P::set_option)
+        };
         if P::liars_max(4) > 0 { runner.with_lies(F::bend) } else { runner }
     }
 
@@ -86,7 +100,7 @@ impl<P: Protocol> Runner<P> {
             cluster.lost.clear();
         }
         if line.words.first().is_some_and(|(_, word)| *word == "cluster") {
-            let mut cluster = line.cluster(self.options)?;
+            let mut cluster = line.cluster(self)?;
             cluster.liars.bend = self.bend;
             cluster.inputs_max = self.inputs_max;
             self.cluster = Some(cluster);
@@ -113,7 +127,7 @@ impl<P: Protocol> Runner<P> {
 }
 
 impl CommandLine<'_> {
-    fn cluster<P: Protocol>(&self, parse: OptionParser<P>) -> Result<Cluster<P>, ScriptError> {
+    fn cluster<P: Protocol>(&self, runner: &Runner<P>) -> Result<Cluster<P>, ScriptError> {
         let text = self.word(1, "the number of replicas")?;
         let voters: u64 =
             text.parse().ok().filter(|n| (1..=9).contains(n)).ok_or_else(|| {
@@ -131,9 +145,12 @@ impl CommandLine<'_> {
                 "learners" => {
                     members.learners = (voters + 1..=voters + number()?.min(9)).map(NodeId).collect()
                 }
-                _ if parse(&mut options, key, value) => {}
+                _ if (runner.options)(&mut options, key, value) => {}
                 _ => return Err(self.wrong(word, &format!("`{text}`: no such option, or not such a value"))),
             }
+        }
+        if let Some(cause) = (runner.conflict_of)(&options) {
+            return Err(self.wrong(0, &cause));
         }
         let everybody: Vec<NodeId> = members.all().collect();
         let mut cluster = Cluster::new(options, members, seed, snapshot_every);

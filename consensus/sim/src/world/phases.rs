@@ -188,13 +188,13 @@ impl<F: Family, S: Subject> World<F, S> {
                 self.probes.values().copied().filter(|id| !self.probed.contains(id)).collect();
             let behind: Vec<NodeId> =
                 core.iter().copied().filter(|id| !self.holds_everything(*id, core)).collect();
-            self.broken((
-                "termination",
-                format!(
-                    "{LIVENESS_ELECTIONS_MAX} election timeouts after the core {core:?} was healed, {silent:?} answer no \
-                     write and {behind:?} lack something decided"
-                ),
-            ));
+            let symptoms = [(silent, "answer no write"), (behind, "lack decided commands")];
+            let symptoms = symptoms.iter().filter(|(members, _)| !members.is_empty());
+            let symptoms: Vec<String> =
+                symptoms.map(|(members, what)| format!("{members:?} {what}")).collect();
+            let when =
+                format!("{LIVENESS_ELECTIONS_MAX} election timeouts after the core {core:?} was healed");
+            self.broken(("termination", format!("{when}, {}", symptoms.join(" and "))));
         }
         Recovery::NotTried
     }

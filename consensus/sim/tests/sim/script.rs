@@ -40,6 +40,13 @@ fn a_delayed_packet_waits() {
     assert!(last(&format!("{delayed}deliver #1")).contains("n1 => n2 RequestVote"));
 }
 
+#[test]
+fn conflicting_options_are_refused() {
+    let runner = synod_sim::script::Runner::of::<synod_sim::families::Simulated<Raft>>();
+    let error = replay_with_hash("cluster 3 heartbeat=100s", runner).expect_err("refused");
+    assert_eq!(error.to_string(), "1:1: election_timeout must be at least two heartbeats");
+}
+
 /// Steps are rounds: N of them at once are the same run as one after another.
 #[test]
 fn steps_can_be_counted() {

@@ -183,19 +183,25 @@ fn simulate(options: &Options) -> anyhow::Result<ExitCode> {
     let all = options.seeds.div_ceil(parts);
     let began = Instant::now();
     let (mut done, mut failed, mut simulated) = (0u64, 0u64, 0.0);
+    let mut last_failure = String::new();
     let mut properties = Properties::default();
     progress::step(0, all as usize, &format!("seeds of {}", simulator.name()));
     let (is_interrupted, mut stopped) = (interrupted(), false);
     // A protocol's panic is a finding and is reported as such, without a backtrace in the middle of the progress bar.
     std::panic::set_hook(Box::new(|_| {}));
-    let report = simulator.campaign(&mut seeds, &wishes, &mut |_, outcome| {
+    let report = simulator.campaign(&mut seeds, &wishes, &mut |seed, outcome| {
         done += 1;
+        if outcome.violation.is_some() {
+            last_failure = format!(" (last: seed {seed})");
+        }
         failed += u64::from(outcome.violation.is_some());
         simulated += outcome.simulated.as_secs_f64();
         let wall = began.elapsed().as_secs_f64();
         properties.add(outcome);
         let pace = simulated / wall.max(1e-9);
-        let words = format!("seeds, {failed} failed, {simulated:.0} s simulated, {pace:.0} times real time");
+        let words = format!(
+            "seeds, {failed} failed{last_failure}, {simulated:.0} s simulated, {pace:.0} times real time"
+        );
         progress::step(done as usize, all as usize, &words);
         let over = options.minutes.is_some_and(|minutes| wall > minutes * 60.0);
         stopped = over || is_interrupted.load(Relaxed);
