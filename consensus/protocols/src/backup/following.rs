@@ -45,7 +45,7 @@ impl PrimaryBackup {
         if !self.follow(from, view, out) {
             return self.ignore_old_primary(from, view, sent.end(), out);
         }
-        if self.log.bytes() / 2 >= self.options.backlog_bytes_max {
+        if self.is_crowded(self.options.backlog_bytes_max) {
             // The rest is sent again when there is room. A few more entries must be accepted, or nothing would
             // ever be decided.
             let end = Index(self.log.last().index.0 + self.entries_when_full(CROWDED_ENTRIES));

@@ -57,6 +57,14 @@ pub(crate) trait Compacting: Protocol {
         self.delivered().next() < self.first()
     }
 
+    /// Whether a follower's memory is full. Entries that it keeps for the receiver of a snapshot do not count: they
+    /// have their own limit, and would slow every decision for as long as the transfer lasts.
+    fn is_crowded(&self, backlog_bytes_max: usize) -> bool {
+        let (bytes, budget) = self.log_bytes();
+        let retained = self.snapshots().retention.map_or(0, |_| self.snapshots().retained_max(budget));
+        bytes.saturating_sub(retained) / 2 >= backlog_bytes_max
+    }
+
     /// Drops delivered entries from memory that are not needed any more.
     fn trim_memory(&mut self) {
         let (bytes, budget) = self.log_bytes();

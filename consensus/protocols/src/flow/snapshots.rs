@@ -151,6 +151,11 @@ impl<E: SnapshotEnd> Snapshots<E> {
         self.retention.map_or(0, |retention| retention.bytes)
     }
 
+    /// The size up to which delivered entries stay in memory for such peers.
+    pub(crate) fn retained_max(&self, budget: usize) -> usize {
+        budget.saturating_mul(4).max(self.reserve())
+    }
+
     /// The position up to which entries may be dropped from memory, if everything up to `delivered` was
     /// delivered. `surplus` returns the oldest entries that exceed a size, up to a limit. Entries that a peer needs
     /// after a snapshot, sent or still being written, stay up to the reserve or four times the budget.
@@ -170,7 +175,7 @@ impl<E: SnapshotEnd> Snapshots<E> {
         }
         let for_peers = [frozen.filter(|_| self.is_wanted), self.retention.map(|retention| retention.after)];
         if let Some(at) = for_peers.into_iter().flatten().min() {
-            limit = limit.min(at.max(surplus(budget.saturating_mul(4).max(self.reserve()), limit)));
+            limit = limit.min(at.max(surplus(self.retained_max(budget), limit)));
         }
         surplus(budget, limit)
     }

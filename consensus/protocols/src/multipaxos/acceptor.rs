@@ -104,7 +104,7 @@ impl MultiPaxos {
         if !self.follow(from, ballot, out) {
             return self.refuse_values(from, ballot, first, values, out);
         }
-        let crowded = self.slots.bytes() / 2 >= self.options.backlog_bytes_max;
+        let crowded = self.lacks_room();
         for (at, value) in (first.0..).map(Index).zip(values) {
             // Skips decided slots; and a ballot has one value for each slot.
             if at <= self.decided || self.slots.ballot(at) == Some(ballot) {

@@ -10,7 +10,7 @@ use synod_core::{Index, Members, NodeId, Output, Time, empty_batch};
 use super::commander::LeaderState;
 use super::message::{Ballot, Message, Pvalue, Range, Record, Value};
 use super::{MultiPaxos, Options, Part};
-use crate::flow::{LeaderBased as _, Requests as _};
+use crate::flow::{Compacting as _, LeaderBased as _, Requests as _};
 use crate::options::{acknowledges, has_mutants, promises};
 
 synod_core::mutants! {
@@ -70,6 +70,8 @@ synod_core::mutants! {
     ForwardTwice,
     /// A leader forgets that a follower needs the snapshot that is being written; under load it is outdated before it is sent.
     ForgetsSnapshotNeed,
+    /// A follower that keeps entries for the receiver of a snapshot counts its memory as full, and accepts one value at a time.
+    RetentionFillsMemory,
 }
 
 has_mutants!(MultiPaxos);
@@ -222,6 +224,12 @@ impl MultiPaxos {
     pub(super) fn holds_value_of_leader(&self, at: Index) -> bool {
         let ballot = self.slots.ballot(at);
         ballot == Some(self.promised) || ballot.is_some() && self.has(Mutant::LearnsOldBallot)
+    }
+
+    /// Only its own backlog fills an acceptor's memory.
+    pub(super) fn lacks_room(&self) -> bool {
+        let limit = self.options.backlog_bytes_max;
+        self.is_crowded(limit) || self.has(Mutant::RetentionFillsMemory) && self.slots.bytes() / 2 >= limit
     }
 }
 

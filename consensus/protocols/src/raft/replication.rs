@@ -129,7 +129,7 @@ impl Raft {
             }
             return;
         }
-        if self.log.bytes() / 2 >= self.options.backlog_bytes_max {
+        if self.is_crowded(self.options.backlog_bytes_max) {
             // The rest is sent again when there is room. Decided entries need none, because they are delivered
             // at once. And one more entry must be accepted: otherwise entries from a restart, not known to be
             // decided, would block a new leader's first entry for ever, and so their own decision.

@@ -94,6 +94,7 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("multipaxos", "forgets-snapshot-need") => script!("multipaxos", "awaited-snapshot"),
         ("multipaxos", "promises-despite-lease") => script!("multipaxos", "leased-acceptor"),
         ("multipaxos", "counts-old-members") => script!("multipaxos", "old-majority"),
+        ("multipaxos", "retention-fills-memory") => script!("multipaxos", "retaining-follower"),
         ("paxos", "counts-itself-early") => golden!("paxos", "paxos/two-phases"),
         ("paxos", "counts-old-answers") => golden!("paxos", "paxos/ballots-of-a-life"),
         ("paxos", "read-joins-late") => golden!("paxos", "paxos/read"),
