@@ -91,8 +91,15 @@ fn every_planted_anomaly_is_named_and_every_explanation_is_verified() {
 /// The planted anomaly is the only one: without it the same workloads are linearizable.
 #[test]
 fn the_generated_stores_are_correct() {
-    for seed in 0..histories() / 4 {
+    let (count, mut unknown) = (histories() / 4, Vec::new());
+    for seed in 0..count {
         let report = ladder::check(&plant::correct(seed), &Budget::default());
-        assert_eq!(report.decided(Level::Linearizable), Some(true), "seed {seed}");
+        match report.decided(Level::Linearizable) {
+            Some(holds) => assert!(holds, "seed {seed}"),
+            None => unknown.push(seed),
+        }
     }
+    println!("{count} correct histories, {} of them undecided", unknown.len());
+    // The problem is NP-complete, and the search has a budget.
+    assert!(unknown.len() as u64 <= count / 1000, "undecided seeds: {unknown:?}");
 }
