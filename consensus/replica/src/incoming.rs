@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use synod_core::{Index, NodeId, Time};
 
+use crate::mutants::Mutant;
 use crate::world::{Chunk, Piece, TransferId};
 
 /// A transfer has stalled when nothing arrives for this many of its sender's retry intervals.
 const SILENT_PATIENCES: u32 = 3;
+/// Repeated chunks count as arriving for only this many: their sender may never hear an answer.
+const REPEATING_PATIENCES: u32 = 6;
 
 /// The incoming transfer; there is at most one.
 #[derive(Debug)]
@@ -25,6 +28,7 @@ struct PartialSnapshot<M> {
     total: u64,
     /// Everything before this offset was passed to the disk.
     given: u64,
+    given_at: Time,
     heard_at: Time,
     message: Option<M>,
 }
@@ -74,7 +78,13 @@ impl<M> Incoming<M> {
             current.from == from || current.heard_at + silence_max < now || is_leader()
         };
         match &mut self.current {
-            Some(current) if is_current(current) => current.heard_at = now,
+            Some(current) if is_current(current) => {
+                let is_stuck = current.message.is_none()
+                    && now.since(current.given_at) > self.patience * REPEATING_PATIENCES;
+                if !is_stuck || Mutant::DeafSenderKeepsTransfer.is_on() {
+                    current.heard_at = now;
+                }
+            }
             Some(current) if !stale(current) => return ChunkAction::Ignored,
             _ => {
                 let (transfer, at, total) = (chunk.transfer, chunk.at, chunk.total);
@@ -84,6 +94,7 @@ impl<M> Incoming<M> {
                     at,
                     total,
                     given: 0,
+                    given_at: now,
                     heard_at: now,
                     message: None,
                 });
@@ -96,7 +107,7 @@ impl<M> Incoming<M> {
         if chunk.offset != current.given || current.message.is_some() {
             return ChunkAction::Tell { upto: current.given };
         }
-        current.given = after;
+        (current.given, current.given_at, current.heard_at) = (after, now, now);
         let sum = chunk.end.as_ref().map(|(sum, _)| *sum);
         current.message = chunk.end.map(|(_, message)| message);
         let (transfer, at, total, offset, data) =

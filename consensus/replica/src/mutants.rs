@@ -33,4 +33,6 @@ synod_core::thread_mutants! {
     PeerReplacesOlderSnapshot,
     /// A liar's snapshot replaces the member's own file of the same index, before the protocol rejects it.
     LiarReplacesSnapshot,
+    /// A peer that hears no answers repeats one chunk of its snapshot, and so keeps all other snapshots out.
+    DeafSenderKeepsTransfer,
 }

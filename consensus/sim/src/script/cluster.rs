@@ -8,7 +8,7 @@ use synod_core::{
     CommandId, Config, Frozen, Index, Lsn, Members, NodeId, Order, Protocol, ReadId, Recovered, Refusal,
     SnapshotRef, Time,
 };
-use synod_replica::{CompactionPolicy, Io, Limits, Packet, Piece, Replica, World};
+use synod_replica::{CompactionPolicy, Io, Limits, Packet, Piece, Replica, TransferLimits, World};
 
 use super::lies::Liars;
 use crate::packet::show_packet;
@@ -32,6 +32,8 @@ pub struct Cluster<P: Protocol> {
     pub seed: u64,
     /// Deliveries between two snapshots.
     pub snapshot_every: u64,
+    /// How snapshots are sent.
+    pub transfer: TransferLimits,
     /// The effects so far, one for each line.
     pub effects: String,
     /// The replicas that lie.
@@ -134,6 +136,7 @@ impl<P: Protocol> Cluster<P> {
             members,
             seed,
             snapshot_every,
+            transfer: TransferLimits::default(),
             effects: String::new(),
             liars: Liars::new(seed),
             lost: Vec::new(),
@@ -164,7 +167,7 @@ impl<P: Protocol> Cluster<P> {
             ..Default::default()
         };
         let compaction = CompactionPolicy::every(self.snapshot_every);
-        let limits = Limits { compaction, ..Limits::default() };
+        let limits = Limits { compaction, transfer: self.transfer, ..Limits::default() };
         let replica = Replica::open(&config, limits, found, Tally::default(), || self.now);
         let mut replica = replica.expect("a scripted disk gives back the snapshots that it was given");
         replica.open_at_once();

@@ -135,6 +135,7 @@ impl CommandLine<'_> {
             })?;
         let mut members = Members::of((1..=voters).map(NodeId));
         let (mut options, mut seed, mut snapshot_every) = (P::Options::default(), 1, u64::MAX);
+        let mut transfer = synod_replica::TransferLimits::default();
         for (word, (_, text)) in self.words.iter().enumerate().skip(2) {
             let (key, value) = text.split_once('=').ok_or_else(|| self.wrong(word, "key=value expected"))?;
             let number =
@@ -142,6 +143,7 @@ impl CommandLine<'_> {
             match key {
                 "seed" => seed = number()?,
                 "snapshot-every" => snapshot_every = number()?,
+                "chunk-bytes" => transfer.chunk_bytes = number()?.clamp(1, 1 << 20) as usize,
                 "learners" => {
                     members.learners = (voters + 1..=voters + number()?.min(9)).map(NodeId).collect()
                 }
@@ -154,6 +156,7 @@ impl CommandLine<'_> {
         }
         let everybody: Vec<NodeId> = members.all().collect();
         let mut cluster = Cluster::new(options, members, seed, snapshot_every);
+        cluster.transfer = transfer;
         for id in everybody {
             cluster.start(id);
         }

@@ -16,7 +16,7 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `cluster N [learners=N] [snapshot-every=N] [seed=N] [key=value ...]` | starts N replicas; other keys are the protocol's options |
+//! | `cluster N [learners=N] [snapshot-every=N] [chunk-bytes=N] [seed=N] [key=value ...]` | starts N replicas; other keys are the protocol's options |
 //! | `add NODE` | starts another replica with an empty disk, which is not a member yet |
 //! | `submit NODE WORD ...` | a client submits commands to the node, one for each word, in one batch |
 //! | `read NODE` | a client asks the node for a linearizable read |

@@ -127,6 +127,7 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("primary-backup", "lease-by-old-clock") => script!("primary-backup", "paused-primary"),
         ("causal", "never-passes-on") => golden!("causal", "causal/pass-on"),
         ("causal", "confirms-before-disk") => script!("causal", "unsynced-cast"),
+        ("replica", "deaf-sender-keeps-transfer") => script!("paxos", "deaf-sender"),
         ("replica", "peer-replaces-older-snapshot") => script!("causal", "older-snapshot"),
         ("pow", "height-wins") => golden!("pow", "pow/most-work"),
         ("pow", "never-asks") => golden!("pow", "pow/orphan"),
