@@ -23,7 +23,7 @@ pub struct SpaceStatus {
     pub needs_alarm: bool,
     /// Whether a snapshot would free space that is needed.
     pub needs_snapshot: bool,
-    /// Counts the deleted files, which shows whether snapshots help.
+    /// Counts the deleted files that were not empty, which shows whether snapshots help.
     pub files_deleted: u64,
 }
 

@@ -348,8 +348,9 @@ impl Files {
         let mut volume = self.volume.lock();
         volume.stale_bytes = stale + crowding;
         volume.borrowed_bytes = volume.borrowed_bytes.min(stale);
-        volume.files_deleted += deleted as u64;
-        Ok(deleted)
+        // Each failed seal leaves an empty file, whose deletion is no progress.
+        volume.files_deleted += deleted.iter().filter(|bytes| **bytes != Some(0)).count() as u64;
+        Ok(deleted.len())
     }
 
     /// The numbers of the segments that this process has created.
@@ -357,13 +358,13 @@ impl Files {
         self.first_number..self.next_number.load(Relaxed)
     }
 
-    /// Deletes the unneeded segments from this number on.
-    pub(crate) fn delete_unneeded(&self, first: u64) -> io::Result<usize> {
+    /// Deletes the unneeded segments from this number on. Returns the length of each, if it was opened.
+    pub(crate) fn delete_unneeded(&self, first: u64) -> io::Result<Vec<Option<u64>>> {
         let _deleting = self.deleting.lock();
         let (mut gone, before): (BTreeSet<Index>, u64) = {
             let known = self.known.lock();
             if known.snapshots.len() <= SNAPSHOTS_USUAL && !known.segments.values().any(is_unused) {
-                return Ok(0);
+                return Ok(Vec::new());
             }
             (known.snapshots.keys().copied().collect(), known.announcements)
         };
@@ -372,7 +373,7 @@ impl Files {
             let present = synod_wal::snapshots_on(&*self.disk)?;
             gone.retain(|at| !present.contains(at));
         }
-        let doomed: Vec<u64> = {
+        let doomed: BTreeMap<u64, Option<u64>> = {
             let Known { segments, snapshots, guarded, announcements } = &mut *self.known.lock();
             gone.retain(|at| !guarded.iter().any(|(other, guard)| other == at && guard.strong_count() > 0));
             // A snapshot that had failed may have been begun again since the listing.
@@ -386,14 +387,14 @@ impl Files {
                     "the name of a deleted segment is never used again"
                 );
                 assert!(
-                    segment.is_none_or(|it| it.number == number),
+                    segment.as_ref().is_none_or(|it| it.number == number),
                     "the unused segment is the one that is deleted"
                 );
-                number
+                (number, segment.map(|it| it.length()))
             };
             doomed.map(close).collect()
         };
-        for number in &doomed {
+        for number in doomed.keys() {
             self.shared.cache.forget(*number);
             let name = segment::name(*number);
             let _freed_afterwards = self.disk.retire(&name);
@@ -404,7 +405,7 @@ impl Files {
                 _ => {}
             }
         }
-        Ok(doomed.len())
+        Ok(doomed.into_values().collect())
     }
 }
 

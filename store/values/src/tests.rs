@@ -61,6 +61,17 @@ fn snapshot(disk: &SimDisk, values: &Values, at: u64) -> Option<(Table, Rev)> {
     values.table_for(Index(at))
 }
 
+/// Otherwise the member would take one snapshot after another while its writes fail.
+#[test]
+fn the_files_of_failed_seals_free_nothing() {
+    let disk = SimDisk::new(0);
+    disk.on_call(|call, _| if call == Call::Write { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) });
+    let files = open(&disk);
+    let _values = filled(&files, 20);
+    assert!(files.sweep().unwrap() > 0);
+    assert_eq!(files.space().files_deleted, 0);
+}
+
 /// Every value is read back from wherever it is, and neither the cache nor the unsealed runs outgrow their bounds.
 #[test]
 fn memory_is_bounded() {

@@ -20,6 +20,8 @@ use crate::trace::TraceKind;
 const QUEUE_SLACK: usize = 64;
 /// The least that a member counts for each of them.
 const WRITE_BYTES_MIN: usize = 256;
+/// A member that asks for more flushes than this, while no time passes, would never stop.
+const ENDLESS_FLUSHES: u32 = 100_000;
 
 impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn flush(&mut self, id: NodeId) {
@@ -29,7 +31,10 @@ impl<F: Family, S: Subject> World<F, S> {
     /// As [`World::flush`], and reports an unexpected effect as a violation.
     pub(super) fn flush_and_judge(&mut self, id: NodeId, mut expects_nothing: bool) {
         let now = self.now;
-        loop {
+        for flushes in 0.. {
+            if flushes == ENDLESS_FLUSHES {
+                return self.broken(("termination", format!("{id:?} asks for one flush after another")));
+            }
             let node = &mut self.nodes[id.0 as usize - 1];
             let own = node.clock.shows(now);
             let Some(running) = &mut node.running else { return };
