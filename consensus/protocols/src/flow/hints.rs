@@ -67,6 +67,8 @@ pub(crate) trait TakesHints: LeaderBased {
     fn leader_heard_at(&self) -> Option<Time>;
     /// Whether an election is in progress that another attempt would disturb.
     fn is_electing(&self) -> bool;
+    /// The disks have become faster or slower.
+    fn on_pace(&mut self) {}
 
     /// When to start an election. One that is in progress gets the time that the voters' disks need.
     fn campaign_due(&self) -> Time {
@@ -101,6 +103,7 @@ pub(crate) trait TakesHints: LeaderBased {
                 let term = self.term_number();
                 self.suspicions_mut().settled_term.get_or_insert(term);
                 self.suspicions_mut().pace = pace;
+                self.on_pace();
             }
             Hint::Paused(duration) => {
                 let excused = duration.min(timeout);

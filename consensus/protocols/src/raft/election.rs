@@ -271,6 +271,14 @@ impl Raft {
         self.election_due = self.now + self.options.election_timeout + jitter;
     }
 
+    /// A timeout that was drawn while a disk hung is drawn again: this may be the only replica that can win.
+    pub(super) fn shorten_wait(&mut self) {
+        let longest = self.options.election_timeout + self.options.election_jitter + self.suspicions.slack();
+        if self.election_due > self.now + longest && !self.has(Mutant::KeepsSlowTimeout) {
+            self.wait_for_leader();
+        }
+    }
+
     /// Whether a leader was heard from so recently that votes against it would only disturb it.
     fn has_live_leader(&self) -> bool {
         self.options.check_quorum

@@ -84,6 +84,10 @@ impl TakesHints for Raft {
     fn is_electing(&self) -> bool {
         matches!(self.part, Part::Candidate(_))
     }
+
+    fn on_pace(&mut self) {
+        self.shorten_wait();
+    }
 }
 
 impl Requests for Raft {

@@ -60,6 +60,8 @@ synod_core::mutants! {
     ForwardTwice,
     /// A leader sends a snapshot from before it joined, which names no members: no peer can start from it.
     SendsSnapshotWithoutMembers,
+    /// The long election timeout that was drawn while a disk hung stays in force after the disk has recovered.
+    KeepsSlowTimeout,
 }
 
 has_mutants!(Raft);

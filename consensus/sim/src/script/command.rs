@@ -255,6 +255,12 @@ impl CommandLine<'_> {
                 };
                 cluster.with(id, |replica, now| hints.into_iter().for_each(|hint| replica.hint(now, hint)));
             }
+            "pace" => {
+                let id = self.node(1, cluster)?;
+                let delay = self.duration(2)?.min(std::time::Duration::from_secs(3600));
+                let pace = synod_core::Pace { quorum: delay, others: delay };
+                cluster.with(id, |replica, now| replica.hint(now, Hint::Pace(pace)));
+            }
             "transfer" => {
                 let (id, to) = (self.node(1, cluster)?, self.name(2)?);
                 cluster.with(id, |replica, now| replica.transfer_leadership(now, to));

@@ -38,6 +38,7 @@
 //! | `partition A B / C D` | cuts every link between the groups; `cut A -> B` cuts one direction; `heal` repairs all links, `heal A B` those between two |
 //! | `liar NODE`, `honest NODE` | its messages are changed on their way out, or no longer (PBFT and proof of work) |
 //! | `suspect NODE`, `campaign NODE` | hints to the node that its leader is gone, and that it should seek election |
+//! | `pace NODE DURATION` | hints to the node that the disks take so long, at most an hour |
 //! | `transfer NODE TO`, `reconfigure NODE add-learner=X add-voter=Y remove=Z` | asks the node for a transfer of leadership or a configuration change |
 //! | `status [NODE ...]`, `log NODE`, `state [NODE ...]` | shows roles and positions, durable records, applied commands |
 //! | `quietly COMMAND` | the same, without showing the effects |

@@ -81,6 +81,7 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("raft", "snapshot-forgets-joint") => script!("raft", "restart-in-joint"),
         ("raft", "sends-snapshot-without-members") => script!("raft", "snapshot-before-joining"),
         ("raft", "counts-old-writes") => script!("raft", "replaced-entries"),
+        ("raft", "keeps-slow-timeout") => script!("raft", "recovered-disk"),
         ("multipaxos", "fills-gap-with-command") => golden!("multipaxos", "multipaxos/gap"),
         ("multipaxos", "accepts-below-promise") => golden!("multipaxos", "multipaxos/promise-kept"),
         ("multipaxos", "counts-itself-early") => golden!("multipaxos", "multipaxos/own-disk"),
