@@ -5,7 +5,8 @@
 //! ```
 //!
 //! `runs` is replaced in one durable step. `peers` is overwritten, and synced only when a peer has restarted or is gone:
-//! an old one detects less, and accuses nobody falsely. A damaged file counts as missing. Older releases ignore both.
+//! an old one detects less, and accuses nobody falsely. A loss of power may tear such a write, so the synced ones also put a
+//! copy at offset 4096. A damaged file counts as missing. Older releases ignore both.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,6 +22,7 @@ const RUNS_NEW: &str = "runs.new";
 const PEERS: &str = "peers";
 const MAGIC: &[u8; 8] = b"SYNODRN1";
 const HEADER_BYTES: usize = 16;
+const COPY_OFFSET: usize = 4096;
 
 /// A write that a node asks of its host. Writes are made in order.
 #[derive(Debug)]
@@ -58,7 +60,12 @@ impl RunWrite {
 
     pub(crate) fn apply(&self, disk: &dyn Disk) -> io::Result<()> {
         let (sum, length) = (crc32c::crc32c(&self.body), self.body.len() as u32);
-        let content = [&MAGIC[..], &sum.to_le_bytes(), &length.to_le_bytes(), &self.body].concat();
+        let mut content = [&MAGIC[..], &sum.to_le_bytes(), &length.to_le_bytes(), &self.body].concat();
+        if self.kind == WriteKind::PeersSynced && content.len() <= COPY_OFFSET {
+            let length = content.len();
+            content.resize(COPY_OFFSET, 0);
+            content.extend_from_within(..length);
+        }
         let name = if self.kind == WriteKind::Runs { RUNS_NEW } else { PEERS };
         let file = match disk.open(name) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(name)?,
@@ -76,22 +83,50 @@ impl RunWrite {
     }
 }
 
-fn read<T: Wire>(disk: &dyn Disk, name: &str) -> Option<T> {
+fn read<T: Wire>(disk: &dyn Disk, name: &str, offset: usize) -> Option<T> {
     let (file, mut header) = (disk.open(name).ok()?, [0; HEADER_BYTES]);
-    file.read_at(0, &mut header).ok()?;
+    file.read_at(offset as u64, &mut header).ok()?;
     let (sum, length) = header.strip_prefix(MAGIC)?.split_first_chunk()?;
     let length = u64::from(u32::from_le_bytes(length.try_into().ok()?));
     let mut body = vec![0; length.min(file.length().ok()?) as usize];
-    file.read_at(HEADER_BYTES as u64, &mut body).ok()?;
+    file.read_at((offset + HEADER_BYTES) as u64, &mut body).ok()?;
     (crc32c::crc32c(&body) == u32::from_le_bytes(*sum)).then(|| T::decode_all(body.into()).ok())?
 }
 
 pub(crate) fn read_runs(disk: &dyn Disk) -> Runs {
-    read(disk, RUNS).unwrap_or_default()
+    read(disk, RUNS, 0).unwrap_or_default()
 }
 
 /// What the member on this disk remembers of its peers.
 #[must_use]
 pub fn read_witnessed(disk: &dyn Disk) -> BTreeMap<NodeId, Witnessed> {
-    read::<Vec<_>>(disk, PEERS).unwrap_or_default().into_iter().collect()
+    let peers: Option<Vec<_>> = read(disk, PEERS, 0).or_else(|| read(disk, PEERS, COPY_OFFSET));
+    peers.unwrap_or_default().into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_core::Index;
+    use synod_wal::sim_disk::{Loss, SimDisk};
+
+    use super::*;
+    use crate::runs::{Promise, RunId};
+
+    #[test]
+    fn a_torn_write_keeps_what_was_synced() {
+        let peers = |term| {
+            let promise = Promise { term, index: Index(term) };
+            BTreeMap::from([(
+                NodeId(2),
+                Witnessed { directory: 7, run: RunId { number: 1, process: 9 }, promise },
+            )])
+        };
+        for seed in 0..50 {
+            let disk = SimDisk::new(seed);
+            RunWrite::of_peers(WriteKind::PeersSynced, &peers(1)).apply(&disk).expect("written");
+            RunWrite::of_peers(WriteKind::Peers, &peers(2)).apply(&disk).expect("written");
+            disk.power_cut(Loss::Suffix);
+            assert!([peers(1), peers(2)].contains(&read_witnessed(&disk)), "seed {seed}");
+        }
+    }
 }
