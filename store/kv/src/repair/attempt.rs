@@ -38,6 +38,18 @@ pub struct RepairReport {
     pub failure: Option<io::Error>,
 }
 
+impl RepairReport {
+    /// Leaves out the named values that a compaction has removed, perhaps during the attempt: nobody can miss them.
+    pub(super) fn forget_compacted(&mut self, View { arena, index, compacted, .. }: &View) {
+        let is_compacted = |(key, revision): &mut (Bytes, i64)| {
+            let versions = index.get(arena, key).into_iter().flat_map(|slot| slot.versions());
+            let kept = versions.map(|at| arena.record(at).main()).filter(|main| main <= compacted).max();
+            *revision <= *compacted && kept != Some(*revision)
+        };
+        self.missing -= self.named.extract_if(.., is_compacted).count();
+    }
+}
+
 /// Invariant: each version of `group` is either in `missing` or in `found`, with a value that matches its checksum.
 #[derive(Debug)]
 pub(super) struct Attempt {

@@ -227,6 +227,7 @@ impl ValueRepair {
         }
         let intervals = 2u32.saturating_pow(u32::try_from(self.attempts).unwrap_or(u32::MAX));
         self.next_at = Some(now + self.interval * intervals.min(PAUSE_INTERVALS_MAX));
+        attempt.report.forget_compacted(store.view());
         self.effects.push_back(Effect::Report(attempt.report));
     }
 

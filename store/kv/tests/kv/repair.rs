@@ -62,8 +62,14 @@ fn flip(disk: &SimDisk, store: &Store, blocks: &[usize]) {
 }
 
 fn repair(store: &mut Store) -> RepairReport {
+    repair_beside(store, |_| ())
+}
+
+/// The change comes after the attempt has begun.
+fn repair_beside(store: &mut Store, change: impl FnOnce(&mut Store)) -> RepairReport {
     let mut repair = ValueRepair::new(Duration::from_secs(1));
     repair.tick(Time(1), store, &[]);
+    change(store);
     loop {
         match repair.next_effect().expect("an attempt ends with a report") {
             Effect::Run(job) => repair.finished(Time(1), store, job.run()),
@@ -135,6 +141,17 @@ fn a_missing_value_keeps_its_file() {
     assert_eq!((store.files().unwrap().sweep().unwrap(), lacking(&store)), (0, vec![5]));
     flip(&disk, &store, &[5]);
     assert_eq!((repair(&mut store).missing, store.log_need()), (0, LogNeed::None));
+}
+
+#[test]
+fn a_compacted_value_is_not_reported_as_missing() {
+    let disk = SimDisk::new(0);
+    let mut store = filled(&disk);
+    _ = store.apply_op(&Op::Put(Put { value: value(99), ..put(5) }), NodeId(1), Audience::None);
+    flip(&disk, &store, &[5, 6]);
+    let compact = Op::Compact { revision: store.revision() };
+    let report = repair_beside(&mut store, |store| _ = store.apply_op(&compact, NodeId(1), Audience::None));
+    assert_eq!((report.missing, report.named), (1, vec![("k6".into(), 8)]));
 }
 
 /// The log is needed until its copy is written, and a snapshot from before that cannot replace it.
