@@ -23,6 +23,10 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         self.byte_takes = Default::default();
         self.nodes.iter().for_each(|node| node.disk.set_capacity(u64::MAX));
+        // A healed link stays silent until the packets of its clog have arrived.
+        if self.network.drained_at() > self.now + self.plan.answer {
+            self.run_until(self.network.drained_at());
+        }
         self.run_for(self.plan.answer * 3);
         let mut voters = self.voters();
         let is_whole = self.nodes.iter().all(|node| node.running.is_some() == voters.contains(&node.id));
