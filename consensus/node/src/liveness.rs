@@ -245,6 +245,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             peers.entry(id).or_insert_with(|| PeerHealth::new(now));
         }
         for (id, peer) in peers {
+            // The host drops the connection to a barred peer without an event, and its release may send no beats.
+            peer.is_closed |= self.roster.bars(*id) && !Mutant::BarredCountsAsAlive.is_on();
             peer.is_silent |= peer.silent_at(&self.settings).is_some_and(|at| at <= now);
             match (peer.is_unreachable(), peer.reachable_since) {
                 (true, Some(_)) => {

@@ -51,4 +51,8 @@ synod_core::thread_mutants! {
     RollbackForgetsDisk,
     /// A stopping leader hands over to a member that has just stopped, and writes wait for a timeout.
     HandsOverToStopped,
+    /// A peer that is barred for its older release counts as alive for ever, so that nobody can replace it.
+    BarredCountsAsAlive,
+    /// A member forgets all runs of its peers when a loss of power tears their file.
+    PeersHaveNoCopy,
 }

@@ -245,6 +245,11 @@ impl Roster {
         self.known.addresses.contains_key(&id)
     }
 
+    /// Whether this peer is disconnected because of its release.
+    pub(crate) fn bars(&self, id: NodeId) -> bool {
+        self.barred.contains(&id)
+    }
+
     pub(crate) fn known_peers(&self) -> impl Iterator<Item = NodeId> {
         self.known.addresses.keys().copied()
     }

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use synod_core::{NodeId, Wire};
 use synod_wal::Disk;
 
+use crate::mutants::Mutant;
 use crate::runs::{Runs, Witnessed};
 
 const RUNS: &str = "runs";
@@ -61,7 +62,10 @@ impl RunWrite {
     pub(crate) fn apply(&self, disk: &dyn Disk) -> io::Result<()> {
         let (sum, length) = (crc32c::crc32c(&self.body), self.body.len() as u32);
         let mut content = [&MAGIC[..], &sum.to_le_bytes(), &length.to_le_bytes(), &self.body].concat();
-        if self.kind == WriteKind::PeersSynced && content.len() <= COPY_OFFSET {
+        if self.kind == WriteKind::PeersSynced
+            && content.len() <= COPY_OFFSET
+            && !Mutant::PeersHaveNoCopy.is_on()
+        {
             let length = content.len();
             content.resize(COPY_OFFSET, 0);
             content.extend_from_within(..length);

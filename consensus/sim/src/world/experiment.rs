@@ -77,6 +77,7 @@ experiment! {
     &mut self {
         fn run_for(span: Duration);
         fn hush();
+        fn compare_histories();
         fn bring_up(id: NodeId);
         fn part(a: NodeId, b: NodeId);
         fn part_one_way(from: NodeId, to: NodeId);

@@ -72,6 +72,11 @@ impl<F: Family, S: Subject> World<F, S> {
         self.conclude()
     }
 
+    /// Has the members that start from now on compare their histories.
+    pub fn compare_histories(&mut self) {
+        self.compares_histories = true;
+    }
+
     /// Stops clients from starting operations.
     pub fn hush(&mut self) {
         self.calling = Calling::No;

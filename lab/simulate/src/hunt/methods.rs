@@ -63,6 +63,8 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("pbft", "revocation-outlives-view") => scenario!(leases::revocation_of_isolated_primary),
         ("node", "refuses-unknown-peers") => scenario!(members::unknown_leader),
         ("node", "hands-over-to-stopped") => scenario!(members::rolling_stop),
+        ("node", "barred-counts-as-alive") => scenario!(members::barred_member_is_wiped),
+        ("node", "peers-have-no-copy") => scenario!(members::late_mount_before_blackout),
         ("node", "timeout-forgets-address") => scenario!(members::addition_times_out),
         ("paxos", "takeovers-never-back-off") => scenario!(protocols::slow_rounds),
         ("replica", "snapshot-replaces-adopted") => scenario!(protocols::merge_under_load),

@@ -14,7 +14,7 @@ pub(super) const MILLISECOND: Duration = Duration::from_millis(1);
 /// The election timeout.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 /// When the cluster has settled, and the scenario begins.
-const START: Duration = Duration::from_secs(6);
+pub(super) const START: Duration = Duration::from_secs(6);
 
 /// Three members (four under PBFT) without faults, whose packets and syncs take about a millisecond.
 pub(super) fn plan(

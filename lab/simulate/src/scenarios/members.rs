@@ -2,11 +2,13 @@
 
 use synod_core::{NodeId, Rng};
 use synod_sim::faults::{Fault, FaultKind, Target};
-use synod_sim::swarm::Changes;
+use synod_sim::swarm::{Changes, Detection};
+use synod_sim::trace::Recorder;
 use synod_store_sim::protocols::{Plan, RAFT};
+use synod_wal::sim_disk::{Damage, Loss};
 
 use super::Verdict;
-use super::cluster::{MILLISECOND, TIMEOUT, conclude, plan, schedule, start};
+use super::cluster::{MILLISECOND, START, TIMEOUT, conclude, plan, schedule, start, verdict, write};
 
 /// Plans the request to add a fourth voter, one timeout after the beginning.
 fn plan_addition(seed: u64, mutant: Option<&str>, options: &[(&str, &str)]) -> Plan {
@@ -54,4 +56,46 @@ pub(crate) fn rolling_stop(seed: u64, mutant: Option<&str>) -> Verdict {
         return Err("a stopping leader hands over to a running member");
     }
     conclude(world)
+}
+
+/// A founder of an older release comes too late, is barred, and then loses its disk.
+pub(crate) fn barred_member_is_wiped(seed: u64, mutant: Option<&str>) -> Verdict {
+    let (mut plan, late) = (plan(RAFT, seed, mutant, &[]), NodeId(3));
+    (plan.changes, plan.is_automatic, plan.detection) = (Changes::Requested, true, Detection::Fixed);
+    (plan.older, plan.victims) = (vec![late], vec![late]);
+    let wipe = Fault::Harm { target: Target::Node(late), damage: Damage::Wiped, down: TIMEOUT };
+    schedule(&mut plan, TIMEOUT * 2, FaultKind::Wipe, wipe);
+    let mut world = RAFT.world(seed, plan, Recorder::default());
+    world.hush();
+    world.run_for(MILLISECOND * 50);
+    world.part(late, NodeId(1));
+    world.part(late, NodeId(2));
+    world.run_for(START);
+    world.heal_links();
+    conclude(world)
+}
+
+/// A founder starts without its volume while it is cut off, and meets its peers only after a blackout.
+pub(crate) fn late_mount_before_blackout(seed: u64, mutant: Option<&str>) -> Verdict {
+    let (mut plan, stray) = (plan(RAFT, seed, mutant, &[]), NodeId(1));
+    let unmount = Fault::Accident { target: Target::Node(stray), lasts: TIMEOUT * 30, draw: 0 };
+    schedule(&mut plan, MILLISECOND, FaultKind::LateMount, unmount);
+    schedule(
+        &mut plan,
+        TIMEOUT * 4,
+        FaultKind::Blackout,
+        Fault::Blackout { loss: Loss::Suffix, down: TIMEOUT },
+    );
+    let mut world = RAFT.world(seed, plan, Recorder::default());
+    world.compare_histories();
+    world.hush();
+    world.run_for(START);
+    world.part(stray, NodeId(2));
+    world.part(stray, NodeId(3));
+    world.run_for(TIMEOUT * 3);
+    write(&mut world, NodeId(2), 100);
+    world.run_for(TIMEOUT * 5);
+    world.heal_links();
+    world.run_for(TIMEOUT * 5);
+    verdict(&world)
 }
