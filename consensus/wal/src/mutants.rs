@@ -34,4 +34,6 @@ synod_core::thread_mutants! {
     LogSkipsLastMark,
     /// Mistakes a sector that was written to the wrong place for a torn end.
     LogMisplacedIsTorn,
+    /// Mistakes the zeros before a damaged mark for a torn end, and drops the damaged batch after it.
+    LogGapIsTorn,
 }

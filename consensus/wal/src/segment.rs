@@ -34,6 +34,8 @@ use std::ops::Range;
 
 use synod_core::{Index, NodeId};
 
+use crate::mutants::Mutant;
+
 /// Identifies the files of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
@@ -353,7 +355,8 @@ pub(crate) fn data_end(bytes: &[u8]) -> usize {
 /// - With a valid header, something is missing if the batch's last byte is zero, or more of its sectors are
 ///   zero than its header counts; and nothing follows it, because nothing was written there.
 /// - Without one, a part of the header is missing: a sector that the header touches is zero from the header's
-///   first byte (or the sector's) to the sector's end, or everything is zero from within the header on.
+///   first byte (or the sector's) to the sector's end, or everything is zero from within the header on. The zeros
+///   before a mark are no such part.
 pub(crate) fn could_be_torn(segment: &[u8], offset: usize, salt: u32) -> bool {
     if let Some(header) = BatchHeader::decode(segment, offset, salt) {
         let Some(end) = offset.checked_add(header.bytes()).filter(|end| *end <= segment.len()) else {
@@ -367,6 +370,9 @@ pub(crate) fn could_be_torn(segment: &[u8], offset: usize, salt: u32) -> bool {
     if is_zero(&segment[header_end.saturating_sub(1).max(offset)..]) {
         return true;
     }
+    if precedes_damaged_mark(segment, offset, salt) && !Mutant::LogGapIsTorn.is_on() {
+        return false;
+    }
     let mut from = offset;
     while from < header_end {
         let sector_end = ((from / SECTOR_BYTES + 1) * SECTOR_BYTES).min(segment.len());
@@ -376,6 +382,20 @@ pub(crate) fn could_be_torn(segment: &[u8], offset: usize, salt: u32) -> bool {
         from = sector_end;
     }
     false
+}
+
+/// Whether zeros lead to the next page, where an invalid header is followed by more than a mark. That header lies in one
+/// sector and ends with its magic, so no unfinished write has left it.
+fn precedes_damaged_mark(segment: &[u8], offset: usize, salt: u32) -> bool {
+    let page = offset.next_multiple_of(PAGE_BYTES);
+    let Some(rest) = segment.get(page + BATCH_HEADER_BYTES + TRAILER_BYTES_MAX..) else { return false };
+    let magic = &segment[page + BATCH_HEADER_BYTES - BATCH_MAGIC.len()..];
+    let flipped_bits: u32 =
+        BATCH_MAGIC.iter().zip(magic).map(|(right, found)| (right ^ found).count_ones()).sum();
+    flipped_bits <= 1
+        && is_zero(&segment[offset..page])
+        && !is_zero(rest)
+        && BatchHeader::decode(segment, page, salt).is_none()
 }
 
 /// The first valid batch header at or after `from`, at any offset, that `wanted` (offset, header) accepts.

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use synod_core::{NodeId, Rng};
 use synod_wal::sim_disk::SimDisk;
-use synod_wal::{Identity, Log, LogError, LogOptions};
+use synod_wal::{Identity, Log, LogError, LogOptions, Recovery};
 
 use super::Verdict;
 
 const IDENTITY: Identity = Identity { cluster: 1, node: NodeId(1) };
 const SECTOR_BYTES: usize = 512;
+const BATCH_HEADER_BITS: u64 = 40 * 8;
 const SEGMENT_BYTES: u64 = 16 << 10;
 const HEALTHY: &str = "the disk has no faults yet";
 
@@ -29,16 +30,35 @@ pub(crate) fn misplaced_mark(seed: u64, _: Option<&str>) -> Verdict {
     })
 }
 
-/// Writes a batch and its mark, and damages the batch's last sector. The log must not drop the batch silently.
-fn damage_last_batch(seed: u64, bytes: u64, damage: impl FnOnce(&mut [u8], usize)) -> Verdict {
-    let disk = SimDisk::new(seed);
+/// A bit flips in the header of a mark, and one in that of the only batch after it.
+pub(crate) fn damaged_mark_and_batch(seed: u64, _: Option<&str>) -> Verdict {
+    let (disk, mut rng) = (SimDisk::new(seed), Rng::new(seed));
+    let (mut log, _) = open(&disk).expect(HEALTHY);
+    log.append_bytes(b"first").and_then(|()| log.sync()).and_then(|()| log.mark()).expect(HEALTHY);
+    log.append_bytes(b"second").and_then(|()| log.sync()).expect(HEALTHY);
+    drop(log);
+    disk.process_ended();
+    for (file, batches) in synod_wal::batches_on(&disk, IDENTITY).expect(HEALTHY) {
+        for batch in batches.iter().skip(1) {
+            disk.flip(&file, batch.range.start * 8 + rng.below(BATCH_HEADER_BITS) as usize);
+        }
+    }
+    if matches!(open(&disk), Err(LogError::Damaged(_))) { Ok(()) } else { Err("durability") }
+}
+
+fn open(disk: &SimDisk) -> Result<(Log, Recovery), LogError> {
     let options = LogOptions {
         segment_bytes_first: SEGMENT_BYTES,
         segment_bytes_max: SEGMENT_BYTES,
         ..LogOptions::default()
     };
-    let open = || Log::open(Arc::new(disk.clone()), IDENTITY, options);
-    let (mut log, _) = open().expect(HEALTHY);
+    Log::open(Arc::new(disk.clone()), IDENTITY, options)
+}
+
+/// Writes a batch and its mark, and damages the batch's last sector. The log must not drop the batch silently.
+fn damage_last_batch(seed: u64, bytes: u64, damage: impl FnOnce(&mut [u8], usize)) -> Verdict {
+    let disk = SimDisk::new(seed);
+    let (mut log, _) = open(&disk).expect(HEALTHY);
     let record = vec![1; Rng::new(seed).between(bytes - SECTOR_BYTES as u64, bytes) as usize];
     log.append_bytes(&record).and_then(|()| log.sync()).and_then(|()| log.mark()).expect(HEALTHY);
     drop(log);
@@ -49,7 +69,7 @@ fn damage_last_batch(seed: u64, bytes: u64, damage: impl FnOnce(&mut [u8], usize
             break;
         }
     }
-    match open() {
+    match open(&disk) {
         Ok((_, found)) if found.records == [record] => Ok(()),
         Err(LogError::Damaged(_)) => Ok(()),
         _ => Err("durability"),
