@@ -5,6 +5,8 @@ use std::collections::BinaryHeap;
 
 use synod_core::Time;
 
+const FLOOD_EVENTS: usize = 1_000_000;
+
 /// Events by time. The payloads are stored separately, so that heap operations move three words.
 pub(crate) struct Events<E> {
     heap: BinaryHeap<Reverse<(Time, u64, u32)>>,
@@ -37,6 +39,11 @@ impl<E> Events<E> {
     /// The events that wait, in no particular order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &E> {
         self.slots.iter().flatten()
+    }
+
+    /// Whether so many events wait that messages must be multiplying.
+    pub(crate) fn is_flooded(&self) -> bool {
+        self.heap.len() > FLOOD_EVENTS
     }
 
     /// Removes the next event before `end`.

@@ -418,6 +418,9 @@ impl<F: Family, S: Subject> World<F, S> {
             self.stir(at.0);
             self.happen(event);
             self.be_observed();
+            if self.events.is_flooded() {
+                self.broken(("termination", "messages multiply without a bound".to_owned()));
+            }
         }
         self.now = self.now.max(end);
     }
