@@ -170,13 +170,6 @@ impl Network {
         }
     }
 
-    /// When the last packet arrives that later ones must not overtake.
-    #[must_use]
-    pub fn drained_at(&self) -> Time {
-        let lanes = self.links.iter().flatten().flat_map(|link| &link.lanes);
-        lanes.map(|lane| lane.last_arrival).max().unwrap_or(Time::ZERO)
-    }
-
     /// Whether the link from `from` to `to` is cut.
     #[must_use]
     pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {

@@ -41,6 +41,12 @@ impl<E> Events<E> {
         self.slots.iter().flatten()
     }
 
+    /// The time of the last event that passes the test.
+    pub(crate) fn last_at(&self, test: impl Fn(&E) -> bool) -> Option<Time> {
+        let passes = |slot: u32| self.slots[slot as usize].as_ref().is_some_and(&test);
+        self.heap.iter().filter_map(|Reverse((at, _, slot))| passes(*slot).then_some(*at)).max()
+    }
+
     /// Whether so many events wait that messages must be multiplying.
     pub(crate) fn is_flooded(&self) -> bool {
         self.heap.len() > FLOOD_EVENTS

@@ -23,9 +23,10 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         self.byte_takes = Default::default();
         self.nodes.iter().for_each(|node| node.disk.set_capacity(u64::MAX));
-        // A healed link stays silent until the packets of its clog have arrived.
-        if self.network.drained_at() > self.now + self.plan.answer {
-            self.run_until(self.network.drained_at());
+        // Healing does not speed up the packets that a clog or a pause has held back.
+        let drained = self.events.last_at(|event| matches!(event, super::Event::Arrive { .. }));
+        if let Some(drained) = drained.filter(|at| *at > self.now + self.plan.answer / 2) {
+            self.run_until(drained);
         }
         self.run_for(self.plan.answer * 3);
         let mut voters = self.voters();
