@@ -44,12 +44,16 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         {
             return Err(Rejection::OtherFounders(from));
         }
-        let alive_for = self.settings.heartbeat * IDLE_HEARTBEATS * CLAIMS_MISSED;
         let is_second = guard.contacts.get(&from).is_some_and(|known| {
             greeting.credentials.is_none_or(|theirs| theirs.process != known.credentials.process)
-                && known.reached_at.is_some_and(|at| now.since(at) < alive_for)
+                && known.reached_at.is_some_and(|at| now.since(at) < self.alive_for())
         });
         if is_second && !Mutant::AdmitsClones.is_on() { Err(Rejection::Duplicate(from)) } else { Ok(()) }
+    }
+
+    /// How long a process counts as alive after its last claim.
+    fn alive_for(&self) -> std::time::Duration {
+        self.settings.heartbeat * IDLE_HEARTBEATS * CLAIMS_MISSED
     }
 
     /// A new process of a peer starts without a verdict.
@@ -95,7 +99,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
             LinkEvent::Duplicate => {
                 guard.refusals.entry(peer).or_insert((now, now)).1 = now;
-                let limit = node.settings.election_timeout * REFUSED_ELECTIONS;
+                // With a short election timeout, a peer may remember the last run for longer than that.
+                let limit = (node.settings.election_timeout * REFUSED_ELECTIONS).max(node.alive_for() * 2);
                 let lasting = guard.refusals.values().filter(|(first, last)| last.since(*first) >= limit);
                 let is_accepted = guard.contacts.values().any(|it| it.reached_at.is_some());
                 if lasting.count() > node.liars_max() && !is_accepted {
