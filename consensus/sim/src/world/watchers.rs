@@ -8,6 +8,9 @@ use super::{Event, World};
 use crate::family::Family;
 use crate::subject::{Subject, Watchers};
 
+/// Each cancellation gives a watcher a further timer, up to this many. They would multiply while a value is unreadable.
+const WATCHER_TIMERS: usize = 32;
+
 /// Every other watcher is slow: it polls only now and then.
 fn is_slow(watcher: usize) -> bool {
     watcher % 2 == 1
@@ -39,7 +42,11 @@ impl<F: Family, S: Subject> World<F, S> {
         let now = self.now;
         if self.with_watchers(id, |watchers, machine| watchers.poll(watcher, now, machine)) == Some(false) {
             self.watchers[watcher] = None;
-            self.events.push(now + Duration::from_millis(5), Event::Watch { watcher });
+            let timers =
+                self.events.iter().filter(|it| matches!(it, Event::Watch { watcher: of } if *of == watcher));
+            if timers.count() < WATCHER_TIMERS {
+                self.events.push(now + Duration::from_millis(5), Event::Watch { watcher });
+            }
         }
     }
 
