@@ -77,7 +77,8 @@ fn two_of_five_replace_themselves() {
 #[test]
 fn two_of_three_never_create_an_empty_cluster() {
     let cluster = start(3, "--auto-scale");
-    cluster.members[0].kill();
+    // A member may answer a write that only the other two have on disk, so it must stop cleanly to keep the last copy.
+    assert!(cluster.members[0].terminate().success());
     cluster.members[1..].iter().for_each(wipe);
     cluster.members[1..].iter().for_each(Member::start);
     cluster.members[1..].iter().for_each(|member| member.await_log("start the missing members"));

@@ -79,10 +79,11 @@ fn raft() {
         "forward-twice",
         "longer-log-waits",
         "sends-snapshot-without-members",
+        "keeps-slow-timeout",
     ]);
 }
 
-/// Traces find all but five mutants of Multi-Paxos.
+/// Traces find all but six mutants of Multi-Paxos.
 #[test]
 fn multipaxos() {
     assert_traces_find_mutants::<MultiPaxos>(&[
@@ -90,6 +91,7 @@ fn multipaxos() {
         "counts-old-members",
         "snapshot-forgets-members",
         "promises-despite-lease",
+        "retention-fills-memory",
         "delivery-skips",
     ]);
 }
