@@ -55,4 +55,6 @@ synod_core::thread_mutants! {
     BarredCountsAsAlive,
     /// A member forgets all runs of its peers when a loss of power tears their file.
     PeersHaveNoCopy,
+    /// A restarted member stops as a duplicate while its peers still take its last run for alive.
+    StopsAsOwnDuplicate,
 }

@@ -16,6 +16,7 @@ use synod_wal::Disk;
 
 use crate::block;
 use crate::cache::Cache;
+use crate::mutants::Mutant;
 use crate::options::Options;
 use crate::run::{Block, Run, Sealed};
 use crate::scratch::Scratch;
@@ -349,7 +350,8 @@ impl Files {
         volume.stale_bytes = stale + crowding;
         volume.borrowed_bytes = volume.borrowed_bytes.min(stale);
         // Each failed seal leaves an empty file, whose deletion is no progress.
-        volume.files_deleted += deleted.iter().filter(|bytes| **bytes != Some(0)).count() as u64;
+        let freed = deleted.iter().filter(|bytes| **bytes != Some(0) || Mutant::EmptyFileFreesSpace.is_on());
+        volume.files_deleted += freed.count() as u64;
         Ok(deleted.len())
     }
 

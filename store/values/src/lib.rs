@@ -18,6 +18,7 @@
 mod block;
 mod cache;
 mod files;
+pub mod mutants;
 mod options;
 mod reader;
 mod reception;

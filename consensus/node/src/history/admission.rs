@@ -100,7 +100,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             LinkEvent::Duplicate => {
                 guard.refusals.entry(peer).or_insert((now, now)).1 = now;
                 // With a short election timeout, a peer may remember the last run for longer than that.
-                let limit = (node.settings.election_timeout * REFUSED_ELECTIONS).max(node.alive_for() * 2);
+                let mut limit = node.settings.election_timeout * REFUSED_ELECTIONS;
+                if !Mutant::StopsAsOwnDuplicate.is_on() {
+                    limit = limit.max(node.alive_for() * 2);
+                }
                 let lasting = guard.refusals.values().filter(|(first, last)| last.since(*first) >= limit);
                 let is_accepted = guard.contacts.values().any(|it| it.reached_at.is_some());
                 if lasting.count() > node.liars_max() && !is_accepted {

@@ -6,7 +6,9 @@ use synod_core::{NodeId, Time};
 use synod_sim::faults::{Cue, Fault, FaultKind, FaultSet, Planned};
 use synod_sim::swarm::{Detection, RunOptions};
 use synod_sim::trace::Recorder;
+use synod_sim::world::ReadLevel;
 use synod_store_sim::protocols::{Plan, Simulator, World};
+use synod_store_sim::store::Ask;
 
 use super::Verdict;
 
@@ -58,6 +60,11 @@ pub(super) fn start(simulator: &dyn Simulator, seed: u64, plan: Plan) -> (World,
     let mut members = [1, 2, 3].map(NodeId);
     members.sort_by_key(|id| Some(*id) != world.leader());
     (world, members)
+}
+
+pub(super) fn ask(world: &mut World, at: NodeId, request: Ask) {
+    let client = world.invite();
+    world.visit(client, at, request, ReadLevel::Linearizable);
 }
 
 pub(super) fn write(world: &mut World, at: NodeId, count: u64) {

@@ -1,22 +1,16 @@
 //! Scenarios of lease renewals that race with an expiry or a failover.
 
 use synod_core::{NodeId, Rng};
-use synod_sim::world::ReadLevel;
 use synod_store_sim::protocols::{PBFT, RAFT, World};
 use synod_store_sim::store::{Ask, Ended};
 
 use super::Verdict;
-use super::cluster::{MILLISECOND, TIMEOUT, conclude, plan, start};
+use super::cluster::{MILLISECOND, TIMEOUT, ask, conclude, plan, start};
 
 /// In seconds, and so in timeouts.
 const TTL: u32 = 10;
 const GRANT: Ask = Ask::Grant { id: 1, ttl: TTL as i64 };
 const RENEWAL: Ask = Ask::KeepAlive { id: 1 };
-
-fn ask(world: &mut World, at: NodeId, request: Ask) {
-    let client = world.invite();
-    world.visit(client, at, request, ReadLevel::Linearizable);
-}
 
 fn reply(world: &mut World) -> Option<Ended> {
     world.listen(world.now() + TIMEOUT * 10).map(|(_, record)| record.ended)

@@ -99,3 +99,22 @@ pub(crate) fn late_mount_before_blackout(seed: u64, mutant: Option<&str>) -> Ver
     world.run_for(TIMEOUT * 5);
     verdict(&world)
 }
+
+/// A member restarts while the links to it are clogged, so its peers see no connection close.
+pub(crate) fn unnoticed_restart(seed: u64, mutant: Option<&str>) -> Verdict {
+    let (mut plan, restarted) = (plan(RAFT, seed, mutant, &[("heartbeat", "500ms")]), NodeId(1));
+    // These draws name the links from members 2 and 3.
+    for draw in [1 << 32, 2] {
+        schedule(&mut plan, MILLISECOND, FaultKind::Clog, Fault::Clog { draw, lasts: TIMEOUT * 6 });
+    }
+    let mut world = RAFT.world(seed, plan, Recorder::default());
+    world.compare_histories();
+    world.hush();
+    world.run_for(START + TIMEOUT / 10);
+    world.part(restarted, NodeId(2));
+    world.part(restarted, NodeId(3));
+    world.restart(restarted, TIMEOUT / 10);
+    world.run_for(TIMEOUT / 5);
+    world.heal_links();
+    conclude(world)
+}

@@ -9,6 +9,7 @@ pub(crate) mod log;
 pub(crate) mod members;
 pub(crate) mod protocols;
 pub(crate) mod repair;
+pub(crate) mod values;
 
 /// The outcome of a run; the error is the violated property.
 pub(crate) type Verdict = Result<(), &'static str>;

@@ -44,7 +44,7 @@ impl RepairReport {
         let is_compacted = |(key, revision): &mut (Bytes, i64)| {
             let versions = index.get(arena, key).into_iter().flat_map(|slot| slot.versions());
             let kept = versions.map(|at| arena.record(at).main()).filter(|main| main <= compacted).max();
-            *revision <= *compacted && kept != Some(*revision)
+            *revision <= *compacted && kept != Some(*revision) && !Mutant::RepairMissesCompacted.is_on()
         };
         self.missing -= self.named.extract_if(.., is_compacted).count();
     }

@@ -16,8 +16,12 @@ synod_core::thread_mutants! {
     RepairSkipsOwnFiles,
     /// A snapshot replaces the log while that has the last copy of a damaged value.
     RepairDropsLog,
+    /// A repair reports a value as missing that a compaction has removed meanwhile.
+    RepairMissesCompacted,
     /// Files that could not be rewritten right after a compaction stay as they are.
     ReclaimsOnce,
+    /// The deletion of an empty file counts as freed space, so that failing snapshots follow each other without a pause.
+    EmptyFileFreesSpace,
     /// All values of a peer's state are written again, beside the member's own copies.
     ReceivesSecondCopy,
     /// Writes are accepted although the data volume is full, and their values stay in memory.
