@@ -57,4 +57,6 @@ synod_core::thread_mutants! {
     PeersHaveNoCopy,
     /// A restarted member stops as a duplicate while its peers still take its last run for alive.
     StopsAsOwnDuplicate,
+    /// A disk that has hung once delays elections for four times as long as it hung.
+    RemembersHungDisk,
 }

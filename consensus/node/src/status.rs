@@ -6,6 +6,7 @@ use synod_core::space::Room;
 use synod_core::{Coordinator, Described, Lsn, NodeId, Order, Peer, Role, Status, Time};
 use synod_replica::Opening;
 
+use crate::mutants::Mutant;
 use crate::{Application, Cause, Host, Node};
 
 /// A member's view of the cluster and of its own progress.
@@ -240,7 +241,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let unchanged = self.seen.waiting_for_disk.filter(|(was, _)| *was == durable);
         if let (Some((_, since)), None) = (self.seen.waiting_for_disk, unchanged) {
             let waited = now.since(since);
-            self.seen.last_disk_wait = (waited, now + (waited * 4).min(self.stall_after() * 15));
+            // Elections wait for this figure, and without a leader no write may come to correct it.
+            let counts_for = match Mutant::RemembersHungDisk.is_on() {
+                true => waited * 4,
+                false => (waited * 4).min(self.stall_after() * 10),
+            };
+            self.seen.last_disk_wait = (waited, now + counts_for);
         }
         self.seen.waiting_for_disk = (written > durable).then(|| unchanged.unwrap_or((durable, now)));
         self.seen.waiting_for_disk.is_some_and(|(_, since)| now.since(since) >= self.stall_after())

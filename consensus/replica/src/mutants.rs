@@ -35,4 +35,6 @@ synod_core::thread_mutants! {
     LiarReplacesSnapshot,
     /// A peer that hears no answers repeats one chunk of its snapshot, and so keeps all other snapshots out.
     DeafSenderKeepsTransfer,
+    /// Notes a peer's snapshot as applied before the checkpoint that makes it the start of the log is durable.
+    NotesSnapshotEarly,
 }

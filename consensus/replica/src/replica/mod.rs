@@ -301,7 +301,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let before = self.applied;
         self.apply_backlog(now, world)?;
         if self.applied > before && self.history.is_none() {
-            world.io().applied(self.applied, self.out.written());
+            world.io().applied(self.applied, self.out.written().max(self.snapshots.adopted_by));
         }
         let upto = if Mutant::ReadsBeforeApplied.is_on() { Index(u64::MAX) } else { self.applied };
         for read in self.reads.readable(upto) {

@@ -40,6 +40,8 @@ pub(super) struct Snapshots<P: Protocol> {
     write_again_at: Option<Time>,
     pub(super) is_wanted: bool,
     checkpoint_due: bool,
+    /// Once this record is durable, so is the checkpoint of the last snapshot from a peer.
+    pub(super) adopted_by: Lsn,
     /// The checkpoint that was begun when the snapshot was taken: its position and its records.
     ahead: Option<(Index, Vec<P::Record>)>,
     pub(super) transfers: Transfers<P::Message>,
@@ -77,6 +79,7 @@ impl<P: Protocol> Snapshots<P> {
             write_again_at: None,
             is_wanted: false,
             checkpoint_due: false,
+            adopted_by: Lsn::ZERO,
             ahead: None,
             transfers: Transfers::new(limits.transfer, first_transfer),
             lagging_peers: LaggingPeers::new(limits.transfer.patience),
@@ -310,6 +313,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             self.claim_place(snapshot.at);
             self.snapshots.stand_on(snapshot);
             self.snapshots.checkpoint_due = true;
+            // A checkpoint has no number of its own.
+            let awaits_next = self.out.records.is_empty() && !Mutant::NotesSnapshotEarly.is_on();
+            self.snapshots.adopted_by = Lsn(self.out.written().0 + u64::from(awaits_next));
         }
         let upto = self.out.written();
         let due =

@@ -165,6 +165,10 @@ impl<F: Family, S: Subject> World<F, S> {
             self.probes.insert(client, *id);
             self.events.push(began + self.plan.election / 10, Event::Call { client });
         }
+        // Healing does not speed up a sync that hangs already.
+        let synced =
+            self.events.last_at(|it| matches!(it, Event::LogDone { node, .. } if core.contains(node)));
+        let began = synced.map_or(began, |at| at.max(began));
         let end = began + self.plan.answer * LIVENESS_ELECTIONS_MAX;
         while self.now < end && self.violation.is_none() {
             self.run_until((self.now + self.plan.answer / 8).min(end));

@@ -70,6 +70,8 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("node", "timeout-forgets-address") => scenario!(members::addition_times_out),
         ("store", "repair-misses-compacted") => scenario!(values::compaction_during_repair),
         ("store", "empty-file-frees-space") => scenario!(values::failing_seals),
+        ("replica", "notes-snapshot-early") => scenario!(protocols::kill_after_restore),
+        ("node", "remembers-hung-disk") => scenario!(protocols::election_after_hang),
         ("paxos", "takeovers-never-back-off") => scenario!(protocols::slow_rounds),
         ("replica", "snapshot-replaces-adopted") => scenario!(protocols::merge_under_load),
         ("pbft", "claims-unchecked") => scenario!(protocols::lies_in_view_change),

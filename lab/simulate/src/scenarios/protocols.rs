@@ -1,7 +1,8 @@
 //! Scenarios of single protocols that a script cannot express: load, slow links, and the lies that a seed draws.
 
 use synod_core::{NodeId, Rng};
-use synod_sim::faults::{Fault, FaultKind};
+use synod_sim::faults::{Fault, FaultKind, Target};
+use synod_sim::swarm::Detection;
 use synod_sim::world::ReadLevel;
 use synod_store_sim::protocols::{CAUSAL, PAXOS, PBFT};
 use synod_store_sim::store::{Ask, Ended};
@@ -104,4 +105,36 @@ pub(crate) fn false_snapshot(seed: u64, mutant: Option<&str>) -> Verdict {
         world.run_for(TIMEOUT * 3);
     }
     verdict(&world)
+}
+
+/// A member is killed right after it has restored a peer's snapshot, and starts again without any peer.
+pub(crate) fn kill_after_restore(seed: u64, mutant: Option<&str>) -> Verdict {
+    let options = [("snapshot_every", "10"), ("log_bytes_max", "200")];
+    let (mut world, others) = start(PBFT, seed, plan(PBFT, seed, mutant, &options));
+    let late = NodeId(4);
+    others.into_iter().for_each(|id| world.part(id, late));
+    write(&mut world, others[0], 40);
+    world.run_for(TIMEOUT);
+    world.heal_links();
+    let (before, end) = (world.contents(late), world.now() + TIMEOUT * 3);
+    while world.contents(late) == before && world.now() < end {
+        world.run_for(MILLISECOND / 4);
+    }
+    others.into_iter().for_each(|id| world.part(id, late));
+    world.restart(late, MILLISECOND);
+    conclude(world)
+}
+
+/// The next primary is gone, and the last write of another member hangs for long before its disk recovers.
+pub(crate) fn election_after_hang(seed: u64, mutant: Option<&str>) -> Verdict {
+    let mut plan = plan(PBFT, seed, mutant, &[]);
+    plan.detection = Detection::Fixed;
+    let hang = Fault::StuckDisk { target: Target::Node(NodeId(4)), lasts: TIMEOUT * 15 };
+    schedule(&mut plan, MILLISECOND, FaultKind::StuckDisk, hang);
+    let (mut world, [primary, next, third]) = start(PBFT, seed, plan);
+    world.run_for(MILLISECOND * 10);
+    world.hand_over(primary);
+    world.take_down(next);
+    world.run_for(TIMEOUT * 50);
+    verdict(&world).and(if world.leader() == Some(third) { Ok(()) } else { Err("termination") })
 }
