@@ -42,7 +42,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     pub(crate) fn on_gate_barrier(&mut self, now: Time, number: u64, outcome: Result<(), Failure>) {
         let Some((payload, writer)) = self.gated.commands.remove(&number) else { return };
-        let older = self.roster.member_below(M::State::level_needed(&payload));
+        let needed = M::State::level_needed(&payload);
+        let older = self.roster.member_below(needed).or_else(|| self.roster.barred_below(needed));
         let failure = match (outcome, older.filter(|_| !Mutant::IgnoresOlderMembers.is_on())) {
             // Without barriers the local state must do.
             (Ok(()) | Err(Failure::Unsupported(_)), None) => return self.propose_now(now, payload, writer),

@@ -57,6 +57,8 @@ synod_core::thread_mutants! {
     PeersHaveNoCopy,
     /// A restarted member stops as a duplicate while its peers still take its last run for alive.
     StopsAsOwnDuplicate,
+    /// Proposes a new kind of command although a barred member does not know it.
+    GateIgnoresBarred,
     /// A disk that has hung once delays elections for four times as long as it hung.
     RemembersHungDisk,
 }

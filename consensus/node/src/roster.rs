@@ -279,6 +279,13 @@ impl Roster {
         self.member_below(level).is_none() && !self.barred.iter().any(|id| self.is_member(*id))
     }
 
+    /// A barred member that the first command of this level would stop: a peer that lags may still pass it on.
+    pub(crate) fn barred_below(&self, needed: Level) -> Option<NodeId> {
+        let is_below =
+            |id: &NodeId| self.is_member(*id) && self.announced.get(id).is_some_and(|it| *it < needed);
+        self.barred.iter().copied().find(is_below).filter(|_| !Mutant::GateIgnoresBarred.is_on())
+    }
+
     /// Whether a member has not started yet, although the cluster has.
     fn is_joining(&self, id: NodeId) -> bool {
         if !self.founders.contains(id) {

@@ -4,7 +4,7 @@ use synod_core::{NodeId, Rng};
 use synod_sim::faults::{Fault, FaultKind, Target};
 use synod_sim::swarm::{Changes, Detection};
 use synod_sim::trace::Recorder;
-use synod_store_sim::protocols::{Plan, RAFT};
+use synod_store_sim::protocols::{Plan, RAFT, World};
 use synod_wal::sim_disk::{Damage, Loss};
 
 use super::Verdict;
@@ -58,13 +58,8 @@ pub(crate) fn rolling_stop(seed: u64, mutant: Option<&str>) -> Verdict {
     conclude(world)
 }
 
-/// A founder of an older release comes too late, is barred, and then loses its disk.
-pub(crate) fn barred_member_is_wiped(seed: u64, mutant: Option<&str>) -> Verdict {
-    let (mut plan, late) = (plan(RAFT, seed, mutant, &[]), NodeId(3));
-    (plan.changes, plan.is_automatic, plan.detection) = (Changes::Requested, true, Detection::Fixed);
-    (plan.older, plan.victims) = (vec![late], vec![late]);
-    let wipe = Fault::Harm { target: Target::Node(late), damage: Damage::Wiped, down: TIMEOUT };
-    schedule(&mut plan, TIMEOUT * 2, FaultKind::Wipe, wipe);
+/// A cluster that the first two founders have started alone.
+fn start_without(seed: u64, plan: Plan, late: NodeId) -> World {
     let mut world = RAFT.world(seed, plan, Recorder::default());
     world.hush();
     world.run_for(MILLISECOND * 50);
@@ -72,7 +67,30 @@ pub(crate) fn barred_member_is_wiped(seed: u64, mutant: Option<&str>) -> Verdict
     world.part(late, NodeId(2));
     world.run_for(START);
     world.heal_links();
-    conclude(world)
+    world
+}
+
+/// A founder of an older release comes too late, is barred, and then loses its disk.
+pub(crate) fn barred_member_is_wiped(seed: u64, mutant: Option<&str>) -> Verdict {
+    let (mut plan, late) = (plan(RAFT, seed, mutant, &[]), NodeId(3));
+    (plan.changes, plan.is_automatic, plan.detection) = (Changes::Requested, true, Detection::Fixed);
+    (plan.older, plan.victims) = (vec![late], vec![late]);
+    let wipe = Fault::Harm { target: Target::Node(late), damage: Damage::Wiped, down: TIMEOUT };
+    schedule(&mut plan, TIMEOUT * 2, FaultKind::Wipe, wipe);
+    conclude(start_without(seed, plan, late))
+}
+
+/// A client sends a new kind of command while that founder is barred.
+pub(crate) fn new_command_beside_barred(seed: u64, mutant: Option<&str>) -> Verdict {
+    let (mut plan, late) = (plan(RAFT, seed, mutant, &[]), NodeId(3));
+    (plan.changes, plan.older) = (Changes::Requested, vec![late]);
+    plan.faults = plan.faults.with(FaultKind::Members);
+    schedule(&mut plan, TIMEOUT * 4, FaultKind::OlderRelease, Fault::NewCommand { draw: seed });
+    let mut world = start_without(seed, plan, late);
+    world.run_for(TIMEOUT * 3);
+    let before = world.decided();
+    world.run_for(TIMEOUT * 2);
+    if world.decided() > before { Err("a new command waits for all members") } else { verdict(&world) }
 }
 
 /// A founder starts without its volume while it is cut off, and meets its peers only after a blackout.
