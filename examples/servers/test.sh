@@ -35,6 +35,7 @@ experiment() {
   echo "| $1 | $(count valid) | $(count violation) | $(count other) | $(sort -n "$scratch/results" | tail -n 1 | cut -d' ' -f1) s |"
   echo "$1: $2 in $(count "$2") of $4 seeds, expected in at least $3" >&2
   [ "$(count "$2")" -ge "$3" ] || failed=1
+  [ "$2" = violation ] || [ "$(count violation)" = 0 ] || failed=1
 }
 
 power=(--nemesis power --time-limit 6 --nemesis-interval 3 --rate 30 --recovery-time 5)
@@ -44,7 +45,8 @@ echo "|---|---:|---:|---:|---:|"
 experiment etcd-no-fsync violation 9 10 etcd "${power[@]}" --key-count 10 -- --unsafe-no-fsync
 experiment redis-sentinel violation 9 10 redis --nemesis partition --time-limit 30 --nemesis-interval 4 --rate 20
 experiment nats-default violation 9 10 nats "${power[@]}" --recovery-time 15
-experiment nats-always valid 10 10 nats "${power[@]}" --recovery-time 20 -- always
+# After a loss of power NATS may stay unavailable, and then the run has no verdict.
+experiment nats-always valid 8 10 nats "${power[@]}" --recovery-time 20 -- always
 experiment synod-mutant violation 1 10 synod "${power[@]}" --time-limit 8 --init-timeout 15 -- --mutant=log-confirms-unsynced
 experiment etcd-all-faults valid 50 50 etcd "${all[@]}"
 experiment synod-all-faults valid 50 50 synod "${all[@]}"
