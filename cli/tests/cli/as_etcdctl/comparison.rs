@@ -132,6 +132,16 @@ fn unordered(text: &Value) -> Vec<&str> {
     parts
 }
 
+/// etcdctl prints a response that it cannot marshal as a Go value, with an address in its memory.
+fn without_address(stream: &Value) -> Value {
+    match stream.as_str().and_then(|text| text.split_once("[] 0x")) {
+        Some((before, rest)) => {
+            [before, rest.trim_start_matches(|c: char| c.is_ascii_hexdigit())].concat().into()
+        }
+        None => stream.clone(),
+    }
+}
+
 /// A stream of a command line that is not as it was recorded.
 struct Difference {
     record: Value,
@@ -166,7 +176,7 @@ fn differences(run: &[Value]) -> Vec<Difference> {
             let found = &outcome[stream];
             let is_reordered =
                 is_unordered && found.is_string() && unordered(&record[stream]) == unordered(found);
-            if record[stream] != *found && !is_reordered {
+            if without_address(&record[stream]) != without_address(found) && !is_reordered {
                 differences.push(Difference { record: record.clone(), stream, found: found.clone() });
             }
         }
