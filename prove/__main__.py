@@ -51,6 +51,8 @@ def main() -> bool:
     runner = Runner(root, parts)
     due = [part for part in chosen if options.again or not runner.has_passed(part)]
     failed = runner.run_all(due)
+    if not due:
+        index.update(root, parts, {})
     print(f"{len(due) - len(failed)} passed, {len(chosen) - len(due)} had passed before, {len(failed)} failed", *failed)
     return not failed
 
@@ -59,6 +61,8 @@ if __name__ == "__main__":
     # A command has a session of its own, so only the runner can stop it.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as under nohup
+        signal.signal(signal.SIGHUP, signal.default_int_handler)
     try:
         sys.exit(0 if main() else 1)
     except (Failure, OSError) as error:

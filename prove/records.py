@@ -3,6 +3,7 @@
 import json
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Any
 
 from .checkout import Checkout
 from .register import Failure, Part
@@ -25,9 +26,20 @@ class Record:
 Records = dict[str, Record]
 
 
+def without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """A merge that keeps both sides could hide a failure behind a pass."""
+    names = [name for name, _ in pairs]
+    if repeated := [name for name in names if names.count(name) > 1]:
+        raise ValueError(f"{repeated[0]} occurs twice")
+    return dict(pairs)
+
+
 def load(root: Path) -> Records:
     try:
-        return {name: Record(**fields) for name, fields in json.loads((root / RECORDS).read_text()).items()}
+        tables = json.loads((root / RECORDS).read_text(), object_pairs_hook=without_repeats)
+        if incomplete := [name for name, fields in tables.items() if "failure" not in fields]:
+            raise ValueError(f"{incomplete[0]} does not say whether it failed")
+        return {name: Record(**fields) for name, fields in tables.items()}
     except FileNotFoundError:
         return {}
     except (AttributeError, TypeError, ValueError) as error:
@@ -44,5 +56,7 @@ def status(part: Part, records: Records, checkout: Checkout) -> str:
     record = records.get(part.name)
     if record is None:
         return "not run"
+    if not record.failure and not all((checkout.root / page).exists() for page in part.outputs):
+        return "lacks a page"
     outcome = "failed" if record.failure else "passed"
     return outcome if record.fingerprint == checkout.fingerprint(part) else f"{outcome} on older code"

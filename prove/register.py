@@ -85,6 +85,8 @@ def parse_part(table: dict[str, Any], needs: dict[str, Need]) -> Part:
     for goal in part.goals:
         if re.compile(goal.pattern).groups != 1 or (goal.at_least is None and goal.at_most is None):
             raise ValueError("a goal needs a bound, and a pattern with one capture")
+        if not all(isinstance(bound, int | float | None) for bound in (goal.at_least, goal.at_most, goal.tolerated)):
+            raise ValueError("the bounds of a goal are numbers, without quotes")
         if goal.tolerated is not None and not (part.limit and "benchmarks" in part.groups):
             raise ValueError("only a benchmark may tolerate a missed goal, and its limit must give the cause")
     return part
@@ -94,14 +96,15 @@ def load(root: Path) -> list[Part]:
     parts: list[Part] = []
     place = REGISTER
     try:
-        tables = tomllib.loads((root / REGISTER).read_text())
+        tables = tomllib.loads((root / REGISTER).read_text(encoding="utf-8-sig"))
         needs = {name: Need(name, **table) for name, table in tables.get("need", {}).items()}
         for table in tables.get("part", []):
             place = f"{REGISTER}, part {table.get('name')}"
             for each in table.pop("each", [""]):
                 parts.append(parse_part({key: expand(value, each) for key, value in table.items()}, needs))
     except (OSError, TypeError, ValueError, re.error) as error:
-        raise Failure(f"{place}: {error}") from error
+        reason = re.sub(r".*unexpected keyword argument", "unknown key", str(error))
+        raise Failure(f"{place}: {reason}") from error
     names = [part.name for part in parts] + list({group for part in parts for group in part.groups})
     if repeated := {name for name in names if names.count(name) > 1}:
         raise Failure(f"{REGISTER}: names used twice: {', '.join(sorted(repeated))}")

@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
+from dataclasses import replace
 from pathlib import Path
 
 from . import index, output, records, shell
@@ -67,9 +68,12 @@ class Runner:
 
     def run(self, part: Part) -> bool:
         log = self.provider.logs / f"{part.name}.log"
-        log.write_text("")
+        shell.start_log(log)
         print(f"{part.name}: running; output in {log}", flush=True)
         record = Record(self.checkout.commit, self.checkout.fingerprint(part))
+        if self.has_passed(part):
+            # The command rewrites the pages, so the earlier result must not outlast an interruption.
+            index.update(self.root, self.parts, {part.name: replace(record, failure="the run has not finished")})
         with restored([self.root / page for page in part.outputs]) if is_trial(part) else nullcontext():
             try:
                 self.check(part, log, record)

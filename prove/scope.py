@@ -15,7 +15,7 @@ BESIDE_PROGRAM = {path: path for path in ("packages/", "xtask", "fuzz/", "exampl
     "lab/tls-features/": "tls-features",
 }
 # The program's command line, and how it is built.
-PROGRAM = ("Cargo.toml", "Cargo.lock", ".cargo/", "cli/Cargo.toml", "cli/src/", "proto/")
+PROGRAM = ("Cargo.toml", "Cargo.lock", ".cargo/", "rust-toolchain", "cli/Cargo.toml", "cli/src/", "proto/")
 TEST_SOURCE = re.compile(r"/tests/.*\.rs$")
 SCRIPT = re.compile(r"\bbench/[\w-]+")
 

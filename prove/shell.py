@@ -1,5 +1,6 @@
 """Runs a command with a time limit, and stops the processes that it leaves behind."""
 
+import fcntl
 import math
 import os
 import signal
@@ -39,8 +40,20 @@ def stop(process: subprocess.Popen[bytes]) -> None:
     process.wait()
 
 
+def start_log(log: Path) -> None:
+    """Empties the log, unless a command still writes to it: one of another run, or one whose runner was killed."""
+    with log.open("ab") as output:
+        try:
+            fcntl.flock(output, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise Failure(f"{log.stem} is still running; wait, or end the processes that `fuser {log}` lists") from None
+        output.truncate(0)
+
+
 def run(command: str, directory: Path, environment: dict[str, str], log: Path, minutes: float) -> None:
     with log.open("ab") as output:
+        # The command inherits the lock with its output.
+        fcntl.flock(output, fcntl.LOCK_SH)
         process = subprocess.Popen(
             ["bash", "-euo", "pipefail", "-c", command],
             cwd=directory,
@@ -59,5 +72,7 @@ def run(command: str, directory: Path, environment: dict[str, str], log: Path, m
                 raise Failure(f"not finished after {minutes:g} minutes")
     finally:
         stop(process)
+    if status in (-signal.SIGKILL, 128 + signal.SIGKILL):
+        raise Failure("killed, as happens without free memory, or to a simulation at its limit of CPU time")
     if status:
         raise Failure(f"exit status {status}")

@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -10,6 +11,7 @@ from pathlib import Path
 
 from prove.checkout import git
 from prove.index import INDEX
+from prove.records import RECORDS
 from prove.register import REGISTER
 
 PAGE = "docs/evidence/page.txt"
@@ -86,7 +88,7 @@ class RunnerTest(unittest.TestCase):
         self.commit(part("b", "echo got 1 bench/outer"), part("s", crate="sim"), part("t", "echo got 1 cargo test"))
         self.prove(0)
         changes = {"core/src/a.rs": "bst", "front/src/a.rs": "bt", "core/tests/a.rs": "t", "Cargo.lock": "bst"}
-        changes |= {"lab/failover/src/a.rs": "t", "justfile": ""}
+        changes |= {"lab/failover/src/a.rs": "t", "justfile": "", "rust-toolchain.toml": "bst"}
         for path, due in (changes | {"bench/inner": "b", "bench/rig.py": "b", "bench/other": ""}).items():
             self.write(path, "changed")
             self.assertCountEqual(self.prove(0), due, path)
@@ -101,6 +103,7 @@ class RunnerTest(unittest.TestCase):
         )
         self.prove(1)
         self.assertIn("3 passed, 0 had passed before, 1 failed endless", self.output)
+        self.assertIn("limit of CPU time", self.output)
         self.assertEqual(self.read("target/simulated"), "got 19\n")
 
     def test_an_interruption_stops_simulations(self) -> None:
@@ -170,6 +173,46 @@ class RunnerTest(unittest.TestCase):
         self.assertRaises(ProcessLookupError, os.kill, int(self.read("target/pid")), 0)
         self.assertEqual(self.prove(0, "a"), [])
 
+    def test_a_pass_does_not_outlast_its_page_or_an_interrupted_repeat(self) -> None:
+        command = f'echo got 1 | tee {PAGE}; [ -z "${{SIGNAL-}}" ] || {{ kill -$SIGNAL $PPID; exec sleep 60; }}'
+        self.commit(part("a", command, pages=[PAGE]))
+        self.prove(0)
+        (self.root / PAGE).unlink()
+        self.assertEqual(self.prove(0), ["a"])
+        self.addCleanup(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, signal.SIG_DFL))
+        for name in ("INT", "HUP"):
+            self.prove(1, "--again", SIGNAL=name)
+            self.assertEqual(self.prove(0), ["a"], name)
+
+    def test_a_part_does_not_start_beside_the_command_of_a_killed_run(self) -> None:
+        self.commit(part("a", "echo $$ >target/pid; kill -9 $PPID; exec sleep 60"))
+        self.prove(-signal.SIGKILL)
+        self.addCleanup(os.kill, int(self.read("target/pid")), signal.SIGKILL)
+        self.assertEqual(self.prove(1), [])
+        self.assertIn("a is still running", self.output)
+
+    def test_badly_merged_records_hide_no_failure(self) -> None:
+        self.commit(part("a", "false"))
+        self.prove(1)
+        failure, records = '"failure": "exit status 1",', self.read(RECORDS)
+        for merged in ("", failure + '"failure": "",'):
+            self.write(RECORDS, records.replace(failure, merged))
+            self.assertEqual(self.prove(1), [])
+            self.assertIn("restore it from git", self.output)
+
+    def test_a_run_with_nothing_to_do_writes_the_index(self) -> None:
+        self.commit(part("a"))
+        self.prove(0)
+        self.write(INDEX, "edited")
+        last = self.commit()
+        self.assertEqual(self.prove(0), [])
+        self.assertIn(f"at commit {last}: **1 passed**", self.read(INDEX))
+
+    def test_a_register_with_a_byte_order_mark_is_read(self) -> None:
+        self.commit(part("a"))
+        self.write(REGISTER, "\ufeff" + self.read(REGISTER).replace("\n", "\r\n"))
+        self.assertEqual(self.prove(0), ["a"])
+
     def test_a_section_is_replaced(self) -> None:
         page = "head\n<!-- just prove a -->\n\n{}\n\n<!-- end of a -->\ntail\n"
         self.write(PAGE, page.format("old"))
@@ -189,3 +232,6 @@ class RunnerTest(unittest.TestCase):
             self.commit(parts)
             self.assertEqual(self.prove(1, "a", "typo"), [])
             self.assertIn("typo", self.output)
+        self.commit(part("a") + "goals = [{ what = 'n', pattern = 'got (.)', at_most = '9' }]")
+        self.assertEqual(self.prove(1), [])
+        self.assertIn("without quotes", self.output)
