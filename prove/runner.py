@@ -71,7 +71,7 @@ class Runner:
         shell.start_log(log)
         print(f"{part.name}: running; output in {log}", flush=True)
         record = Record(self.checkout.commit, self.checkout.fingerprint(part))
-        if self.has_passed(part):
+        if not is_trial(part) and records.status(part, records.load(self.root), self.checkout) in ("passed", "lacks a page"):
             # The command rewrites the pages, so the earlier result must not outlast an interruption.
             index.update(self.root, self.parts, {part.name: replace(record, failure="the run has not finished")})
         with restored([self.root / page for page in part.outputs]) if is_trial(part) else nullcontext():

@@ -178,6 +178,7 @@ class RunnerTest(unittest.TestCase):
         self.commit(part("a", command, pages=[PAGE]))
         self.prove(0)
         (self.root / PAGE).unlink()
+        self.assertEqual(self.prove(1, SIGNAL="INT"), ["a"])
         self.assertEqual(self.prove(0), ["a"])
         self.addCleanup(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, signal.SIG_DFL))
         for name in ("INT", "HUP"):
