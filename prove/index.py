@@ -17,6 +17,7 @@ HEAD = """# Evidence
 `just prove` runs these checks and writes this page; `just prove NAME` runs one part or one group. [The guide](../../prove/README.md) says what
 they need. `$SYNOD` is the release build, and [the register](../../prove/register.toml) defines the other variables.
 Where a part has not passed on this code, its pages may show the figures of an earlier program.
+A benchmark's steal time, where recorded, is the share of CPU time that the host kept from the virtual machine.
 """
 
 
@@ -31,6 +32,8 @@ def row(part: Part, record: Record | None, status: str) -> str:
     if record:
         result += filter(None, [record.failure, record.misses and f"**{record.misses}**", record.result])
         commit = f"{record.commit}, {record.seconds // 60}:{record.seconds % 60:02}"
+        if record.stolen_percent is not None:
+            commit += f", {record.stolen_percent:g}% steal time"
     command = "<br>".join(f"`{line.strip()}`" for line in re.sub(r"\\\n *", "", part.command).splitlines())
     cells = [f"`{part.name}`", " ".join(claim), ": ".join(result), commit, command]
     return "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |"

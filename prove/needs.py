@@ -1,6 +1,7 @@
 """Installs and builds what parts need, each at most once in a run."""
 
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -10,6 +11,7 @@ from . import shell
 from .register import Failure, Need, Part
 
 BUILD_MINUTES_MAX = 120
+VERSION_SECONDS_MAX = 30
 
 
 def is_prebuilt(need: Need) -> bool:
@@ -44,6 +46,17 @@ def conda_commands(need: Need, tools: Path) -> list[str]:
         create = ["micromamba", "create", "-yq", "--override-channels", "-c", "conda-forge", "-p", str(prefix)]
         commands.insert(0, create + need.conda)
     return [shlex.join(command) for command in commands]
+
+
+def check_version(program: Path, version: str) -> None:
+    """2.10 stands for any 2.10.x. Only the first line counts: later ones name the compiler."""
+    try:
+        ran = subprocess.run([program, "--version"], capture_output=True, timeout=VERSION_SECONDS_MAX, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise Failure(f"cannot run {program.name} --version: {error}") from error
+    line = ran.stdout.decode(errors="replace").partition("\n")[0]
+    if not re.search(rf"(?<![\d.]){re.escape(version)}(?![\d-])", line):
+        raise Failure(f"{program.name} is not version {version}; it reports {line!r}")
 
 
 class Provider:
@@ -101,3 +114,5 @@ class Provider:
         directory = self.location(need) if need.variable else self.tools / "bin"
         if missing := [name for name in need.files if not (directory / name).exists()]:
             raise Failure(f"{', '.join(missing)} not found")
+        if need.version:
+            check_version(directory / need.files[0], need.version)

@@ -21,6 +21,8 @@ class Record:
     failure: str = ""
     seconds: int = 0
     misses: str = ""
+    # Measured only for benchmarks.
+    stolen_percent: float | None = None
 
 
 Records = dict[str, Record]
@@ -48,7 +50,8 @@ def load(root: Path) -> Records:
 
 def save(root: Path, records: Records) -> None:
     draft = root / f"{RECORDS}.new"
-    draft.write_text(json.dumps({name: asdict(record) for name, record in records.items()}, indent=1) + "\n")
+    tables = {name: {key: value for key, value in asdict(records[name]).items() if value is not None} for name in records}
+    draft.write_text(json.dumps(tables, indent=1) + "\n")
     draft.replace(root / RECORDS)
 
 

@@ -25,6 +25,8 @@ class Need:
     path: str = ""
     files: list[str] = field(default_factory=list)
     help: str = ""
+    # No part of a fingerprint: it only refuses a wrong program.
+    version: str = field(default="", repr=False)
 
 
 @dataclass(frozen=True)
@@ -63,6 +65,10 @@ class Part:
     crate: str = ""
 
     @property
+    def is_benchmark(self) -> bool:
+        return "benchmarks" in self.groups
+
+    @property
     def outputs(self) -> list[str]:
         return self.pages + ([self.section] if self.section else [])
 
@@ -87,7 +93,7 @@ def parse_part(table: dict[str, Any], needs: dict[str, Need]) -> Part:
             raise ValueError("a goal needs a bound, and a pattern with one capture")
         if not all(isinstance(bound, int | float | None) for bound in (goal.at_least, goal.at_most, goal.tolerated)):
             raise ValueError("the bounds of a goal are numbers, without quotes")
-        if goal.tolerated is not None and not (part.limit and "benchmarks" in part.groups):
+        if goal.tolerated is not None and not (part.limit and part.is_benchmark):
             raise ValueError("only a benchmark may tolerate a missed goal, and its limit must give the cause")
     return part
 

@@ -9,7 +9,7 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
-from . import index, output, records, shell
+from . import host, index, output, records, shell
 from .checkout import Checkout
 from .needs import Provider, is_prebuilt
 from .records import Record
@@ -52,7 +52,7 @@ class Runner:
 
     def run_all(self, parts: list[Part]) -> list[str]:
         """Returns those that failed. Simulations use the CPU time that other parts leave; benchmarks run last, alone."""
-        benchmarks = [part for part in parts if "benchmarks" in part.groups]
+        benchmarks = [part for part in parts if part.is_benchmark]
         others = [part for part in parts if part not in benchmarks]
         with ThreadPoolExecutor(os.cpu_count()) as pool:
             try:
@@ -98,13 +98,15 @@ class Runner:
         before = {page: modified(self.root / page) for page in part.pages}
         # The output of builds is no result.
         offset = log.stat().st_size
-        began = time.monotonic()
+        began, ticks = time.monotonic(), host.ticks()
         try:
             shell.run(command, self.root, environment, log, minutes)
         finally:
             text = log.read_bytes()[offset:].decode(errors="replace")
             text = text.replace(str(self.provider.target), "target").replace(f"{self.root}/", "")
             record.seconds = round(time.monotonic() - began)
+            if part.is_benchmark:
+                record.stolen_percent = host.ticks().stolen_percent_since(ticks)
             record.result = output.result(part, text)
         if not record.result:
             raise Failure("the output has no result")

@@ -19,7 +19,7 @@ NEEDS = """
 [need]
 build = { command = "echo build >>target/ran; echo got 0 | tee target/program", variable = "PROGRAM", path = "program" }
 broken = { command = "echo broken >>target/ran; false" }
-peer = { variable = "PEER", files = ["server"], help = "PEER names a directory" }
+peer = { variable = "PEER", files = ["server"], version = "2.10", help = "PEER names a directory" }
 """
 
 
@@ -156,6 +156,25 @@ class RunnerTest(unittest.TestCase):
         self.commit(part("a", limit="none.") + goal)
         self.assertEqual(self.prove(1), [])
         self.assertIn("only a benchmark", self.output)
+
+    def test_the_index_shows_the_steal_time_of_benchmarks(self) -> None:
+        self.commit(part("a"), part("b", "sleep 0.1; echo got 7", groups=["benchmarks"]))
+        self.prove(0)
+        rows = [line for line in self.read(INDEX).splitlines() if "% steal time" in line]
+        self.assertEqual([row.split()[1] for row in rows], ["`b`"])
+
+    def test_a_peer_of_another_version_is_refused(self) -> None:
+        self.commit(part("a", needs=["peer"]))
+        self.write("target/peer/server", "")
+        self.assertEqual(self.prove(1, PEER=f"{self.root}/target/peer"), [])
+        self.assertIn("cannot run server --version", self.output)
+        (self.root / "target/peer/server").chmod(0o755)
+        for version in ["2.1.0", "2.100.0", "12.10.0", "3.2.10", "2.10-rc", "2.9.0\nGo 2.10"]:
+            self.write("target/peer/server", f"#!/bin/sh\necho 'server: v{version}'")
+            self.assertEqual(self.prove(1, PEER=f"{self.root}/target/peer"), [], version)
+            self.assertIn("server is not version 2.10", self.output)
+        self.write("target/peer/server", "#!/bin/sh\necho server: v2.10.29")
+        self.assertEqual(self.prove(0, PEER=f"{self.root}/target/peer"), ["a"])
 
     def test_a_prebuilt_program_leaves_no_record_and_no_page(self) -> None:
         self.commit(part("a", f'"$PROGRAM" got 3 | tee {PAGE}', needs=["build"], pages=[PAGE]))
