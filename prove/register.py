@@ -25,8 +25,12 @@ class Need:
     path: str = ""
     files: list[str] = field(default_factory=list)
     help: str = ""
-    # No part of a fingerprint: it only refuses a wrong program.
+    # It reaches the fingerprints through `help`, which must name it.
     version: str = field(default="", repr=False)
+
+    def __post_init__(self) -> None:
+        if self.version and not (self.files and self.version in self.help):
+            raise ValueError(f"need {self.name}: a version needs files, and a help that names it")
 
 
 @dataclass(frozen=True)

@@ -19,7 +19,7 @@ NEEDS = """
 [need]
 build = { command = "echo build >>target/ran; echo got 0 | tee target/program", variable = "PROGRAM", path = "program" }
 broken = { command = "echo broken >>target/ran; false" }
-peer = { variable = "PEER", files = ["server"], version = "2.10", help = "PEER names a directory" }
+peer = { variable = "PEER", files = ["server"], version = "2.10", help = "PEER names a directory with 2.10" }
 """
 
 
@@ -175,6 +175,14 @@ class RunnerTest(unittest.TestCase):
             self.assertIn("server is not version 2.10", self.output)
         self.write("target/peer/server", "#!/bin/sh\necho server: v2.10.29")
         self.assertEqual(self.prove(0, PEER=f"{self.root}/target/peer"), ["a"])
+        register = self.read(REGISTER)
+        for old, new in [('files = ["server"], ', ""), ('"2.10"', '"2.11"')]:
+            self.write(REGISTER, register.replace(old, new))
+            self.prove(1)
+            self.assertIn("a version needs files, and a help", self.output)
+        self.write(REGISTER, register.replace("2.10", "2.11"))
+        self.prove(1, PEER=f"{self.root}/target/peer")
+        self.assertIn("server is not version 2.11", self.output)
 
     def test_a_prebuilt_program_leaves_no_record_and_no_page(self) -> None:
         self.commit(part("a", f'"$PROGRAM" got 3 | tee {PAGE}', needs=["build"], pages=[PAGE]))
