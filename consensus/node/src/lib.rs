@@ -17,7 +17,7 @@
 //! | `waiters`, `requests` | waiting clients, and their retries |
 //! | `status` | the leader, the coordinator, a stalled disk |
 //! | `liveness`, `detector`, `beat`, `placement` | failure detection, early elections, isolation, moving the leader |
-//! | `roster`, `peers`, `gate` | addresses, admission, feature levels, removed members |
+//! | `roster`, `peers`, `rejection`, `gate` | addresses, admission, feature levels, removed members |
 //! | `start`, `runs`, `run_files`, `history`, `claim` | wiped, copied and restored data directories |
 //! | `changes`, `checks` | membership changes |
 //! | `arrival`, `succession`, `scaling`, `vacancy` | replacing members that lost their data, promoting learners, scaling |
@@ -50,6 +50,7 @@ mod pace;
 mod peers;
 mod placement;
 mod publishing;
+mod rejection;
 mod requests;
 mod roster;
 mod run_files;
@@ -73,7 +74,8 @@ pub use failure::{Cause, Exclusion, Failure, Stop};
 pub use host::{Application, Callers, DiskEvent, Host, Report};
 pub use message::{Applicant, Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest};
 pub use node::Node;
-pub use roster::{Greeting, KnownPeers, LinkEvent, Rejection};
+pub use rejection::Rejection;
+pub use roster::{Greeting, KnownPeers, LinkEvent};
 pub use run_files::{RunWrite, read_witnessed};
 pub use runs::{Promise, RunId, Witnessed};
 pub use sessions::Place;

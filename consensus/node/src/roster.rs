@@ -17,6 +17,7 @@ use synod_core::{Members, NodeId, Time};
 use crate::Settings;
 use crate::claim::Credentials;
 use crate::mutants::Mutant;
+use crate::rejection::Rejection;
 
 /// Peers that this member's configuration does not name; further ones are refused.
 const GUESTS_MAX: usize = 64;
@@ -47,29 +48,6 @@ pub struct Greeting {
     pub credentials: Option<Credentials>,
 }
 
-/// Why a peer is not admitted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Rejection {
-    /// Members of all releases recognize this sentence, and stop.
-    #[error("member {0} was removed from this cluster")]
-    Removed(NodeId),
-    /// The members of this protocol never change, or the peer gives no address.
-    #[error("member {0} does not belong to this cluster")]
-    Unknown(NodeId),
-    /// It could be sent a command that it does not know.
-    #[error("member {0} runs an older release than the cluster needs: upgrade it")]
-    Older(NodeId),
-    /// Members recognize this sentence.
-    #[error("another process is connected as member {0}")]
-    Duplicate(NodeId),
-    /// Its cluster has the same name and the same IDs, at other addresses.
-    #[error("member {0} belongs to a cluster that was founded at other addresses")]
-    OtherFounders(NodeId),
-    /// Members recognize this sentence, and stop.
-    #[error("member {0} belongs to a cluster that a restore has superseded")]
-    Superseded(NodeId),
-}
-
 /// A change of the connection that this member has opened to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkEvent {
@@ -90,15 +68,16 @@ pub enum LinkEvent {
 }
 
 impl LinkEvent {
-    /// What it means to the member `me` that a peer refuses it with this sentence.
+    /// What it means to the member `me` that a peer refuses it with this [wire text](Rejection::wire_text).
     #[must_use]
-    pub fn of_refusal(me: NodeId, sentence: &[u8]) -> Option<LinkEvent> {
-        let known = [
-            (Rejection::Removed(me), Self::Removed),
-            (Rejection::Duplicate(me), Self::Duplicate),
-            (Rejection::Superseded(me), Self::Superseded),
-        ];
-        known.into_iter().find(|(it, _)| it.to_string().as_bytes() == sentence).map(|(_, event)| event)
+    pub fn of_refusal(me: NodeId, wire_text: &[u8]) -> Option<LinkEvent> {
+        match Rejection::from_wire_text(me, wire_text)? {
+            Rejection::Removed(_) => Some(Self::Removed),
+            Rejection::Duplicate(_) => Some(Self::Duplicate),
+            Rejection::Superseded(_) => Some(Self::Superseded),
+            // The refused member only logs these reasons, and dials again.
+            Rejection::Unknown(_) | Rejection::Older(_) | Rejection::OtherFounders(_) => None,
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use synod_core::{MemberAttributes, NodeCommand, NodeId};
 
 use crate::roster::Roster;
 
+// Members of other releases recognize a vacancy by these prefixes of its name, so they must never change.
 const FOR_VOTER: &str = "vacancy for voter ";
 const FOR_LEARNER: &str = "vacancy for learner ";
 /// The key of the peer URLs that the cluster was last scaled to.
@@ -77,5 +78,35 @@ impl Roster {
     /// The member that has one of these peer URLs.
     pub(crate) fn member_at(&self, peer_urls: &[String]) -> Option<NodeId> {
         self.in_force().all().find(|id| overlap(self.addresses(*id), peer_urls))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const URL: &str = "http://a:2380";
+
+    /// The entry that release 0.3 stores under this name.
+    fn stored_entry(name: &str) -> MemberAttributes {
+        MemberAttributes { name: name.to_owned(), client_urls: Vec::new(), peer_urls: vec![URL.to_owned()] }
+    }
+
+    /// A vacancy has the key and the name that release 0.3 gives it, so a leader of either release can continue it.
+    #[test]
+    fn the_entry_of_a_vacancy_never_changes() {
+        let key = NodeId(0x84e2_0923_40b5_b6db);
+        for (has_vote, name) in [(true, "vacancy for voter ab0c"), (false, "vacancy for learner ab0c")] {
+            let vacancy = Vacancy { peer_urls: vec![URL.to_owned()], successor: NodeId(0xab0c), has_vote };
+            assert_eq!(vacancy.store(), NodeCommand::Publish(key, stored_entry(name)));
+            assert_eq!(Vacancy::read(&stored_entry(name)), Some(vacancy));
+        }
+    }
+
+    /// The target of scaling has the key and the name that release 0.3 gives it.
+    #[test]
+    fn the_entry_of_scaling_never_changes() {
+        let expected = NodeCommand::Publish(NodeId(0x7761_6e74_6564_2e2e), stored_entry("wanted members"));
+        assert_eq!(store_wanted(&[URL.to_owned()]), expected);
     }
 }

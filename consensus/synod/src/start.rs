@@ -21,7 +21,8 @@ use crate::running::shared::Shared;
 use crate::state::replicated::{Replicated, SharedState};
 use crate::{Config, Error, Position, backup};
 
-/// The page of the peer port that says whether a node has run before.
+/// The page of the peer port that says whether a node has run before. Nodes of other releases request it with the query
+/// `cluster=C&id=N` and compare the body with `true`, so path, query and body must never change.
 const STARTED_PAGE: &str = "/synod/started";
 
 /// How long a node without data waits for the founders to say that.

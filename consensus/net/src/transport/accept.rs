@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use synod_core::Wire;
-use synod_node::Caller;
+use synod_node::{Caller, Rejection};
 #[cfg(feature = "any-tls")]
 use synod_tls::socket::Socket;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -104,7 +104,8 @@ async fn serve(
         return Ok(());
     }
     let identity = &shared.identity;
-    let mut objection = hello.objection(identity.me, identity.cluster, identity.protocol);
+    let mut refusal =
+        hello.objection(identity.me, identity.cluster, identity.protocol).map(Refusal::Mismatch);
     // A removed member must learn of it, also if all members that it knew have been replaced at their addresses.
     let is_of_cluster = hello.objection(hello.to, identity.cluster, identity.protocol).is_none();
     if is_of_cluster && hello.from.member != identity.me {
@@ -112,25 +113,48 @@ async fn serve(
         shared.inbound.admit(hello.greeting(), answer);
         // Without an answer the member is stopping.
         let Ok(admitted) = admitted.await else { return Ok(()) };
-        objection = admitted.err().map(|rejection| rejection.to_string()).or(objection);
+        if let Err(rejection) = admitted {
+            refusal = Some(Refusal::Rejected(rejection));
+        }
     } else if caller.cluster != identity.cluster {
         let (answer, judged) = oneshot::channel();
         shared.inbound.other_cluster(caller, answer);
         if let Ok(Err(rejection)) = judged.await {
-            objection = Some(rejection.to_string());
+            refusal = Some(Refusal::Rejected(rejection));
         }
     }
-    if let Some(why) = objection {
+    if let Some(refusal) = refusal {
         let addresses = hello.greeting().addresses;
-        tracing::warn!(%address, peer = %hello.from.member, ?addresses, reason = %why, "refused a peer's connection");
+        tracing::warn!(%address, peer = %hello.from.member, ?addresses, reason = %refusal, "refused a peer's connection");
         let mut out = BytesMut::new();
-        frame::encode(&mut out, Kind::Refused, |out| out.extend_from_slice(why.as_bytes()));
+        frame::encode(&mut out, Kind::Refused, |out| out.extend_from_slice(refusal.wire_text().as_bytes()));
         return timeout(STALL_MAX, write(&mut stream, &out)).await?;
     }
     let mut out = BytesMut::new();
     frame::encode(&mut out, Kind::Welcome, |out| out.extend_from_slice(&announcement()));
     write(&mut stream, &out).await?;
     listen(stream, buffer, &hello, shared).await
+}
+
+/// Why a connection is refused. The `Display` text is for this member's log.
+#[derive(Debug, thiserror::Error)]
+enum Refusal {
+    /// The handshake names another version, cluster, protocol or member. The peer only logs this text.
+    #[error("{0}")]
+    Mismatch(String),
+    /// The node does not admit the peer, which may act on the reason.
+    #[error("{0}")]
+    Rejected(Rejection),
+}
+
+impl Refusal {
+    /// The payload of the `Refused` frame.
+    fn wire_text(&self) -> String {
+        match self {
+            Refusal::Mismatch(text) => text.clone(),
+            Refusal::Rejected(rejection) => rejection.wire_text(),
+        }
+    }
 }
 
 /// Writes everything at once: TLS may hold something back until it is flushed.

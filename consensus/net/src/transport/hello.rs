@@ -1,7 +1,8 @@
 //! The handshake of peer connections: members, cluster, protocol and version.
 //!
 //! The connecting member sends the preamble and a `Hello`; the other one answers `Welcome`, or `Refused` with a reason,
-//! which both log. The preamble begins with a byte that no HTTP request begins with, to tell the two apart on one port.
+//! which both log. The refused member acts on some reasons, so their bytes are fixed: see [`synod_node::Rejection`].
+//! The preamble begins with a byte that no HTTP request begins with, to tell the two apart on one port.
 //!
 //! Both announce their feature level where older releases ignore it: as one of the addresses of the `Hello`, and as the
 //! payload of the `Welcome`. The credentials of the connecting member are another such address.
@@ -20,6 +21,7 @@ pub(super) const PREAMBLE: [u8; 8] = *b"\x93SYNOD\r\n";
 /// The version of all messages between peers, which must be equal on both sides.
 pub(super) const WIRE_VERSION: u64 = 1;
 
+/// Other releases find the feature level by this prefix, so it must never change.
 const LEVEL_PREFIX: &str = "synod-level=";
 
 /// It is not UTF-8, so that no release takes it for an address.

@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use parking_lot::Mutex;
 use synod_core::Level;
 use synod_core::{NodeId, Rng, Wire};
-use synod_node::LinkEvent;
+use synod_node::{LinkEvent, Rejection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
@@ -351,13 +351,17 @@ async fn dial(
         }
         match frame::decode(&mut answer, HELLO_BYTES_MAX).map_err(io::Error::other)? {
             Some((Kind::Welcome, text)) => return Ok((stream, hello::announced(&text))),
-            Some((Kind::Refused, why)) => {
-                match LinkEvent::of_refusal(identity.me, &why) {
+            Some((Kind::Refused, wire_text)) => {
+                match LinkEvent::of_refusal(identity.me, &wire_text) {
                     Some(LinkEvent::Removed) => inbound.link(link.to, LinkEvent::Removed),
                     Some(event) => link.report(inbound, event),
                     None => {}
                 }
-                return Err(io::Error::other(format!("the peer refused: {}", String::from_utf8_lossy(&why))));
+                let reason = match Rejection::from_wire_text(identity.me, &wire_text) {
+                    Some(rejection) => rejection.to_string(),
+                    None => String::from_utf8_lossy(&wire_text).into_owned(),
+                };
+                return Err(io::Error::other(format!("the peer refused: {reason}")));
             }
             Some((kind, _)) => {
                 return Err(io::Error::other(format!("expected a handshake reply, got {kind:?}")));

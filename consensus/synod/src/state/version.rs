@@ -12,6 +12,7 @@ pub(crate) struct Version {
 }
 
 impl Version {
+    /// The name that this member publishes. Nodes of other releases parse it, so its words must never change.
     pub(crate) fn name(self) -> String {
         format!("level={} build={}", self.level, self.build)
     }
@@ -21,5 +22,22 @@ impl Version {
         let number =
             |key| member.name.split(' ').find_map(|word| word.strip_prefix(key)?.parse().ok()).unwrap_or(0);
         member.has_started().then(|| Version { level: number("level="), build: number("build=") })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A version is published with the name that release 0.3 writes and reads.
+    #[test]
+    fn the_published_name_never_changes() {
+        let version = Version { level: 12, build: 34 };
+        let name = "level=12 build=34";
+        assert_eq!(version.name(), name);
+
+        let urls = vec!["http://a:7001".to_owned()];
+        let member = MemberAttributes { name: name.to_owned(), client_urls: urls.clone(), peer_urls: urls };
+        assert_eq!(Version::of(&member), Some(version));
     }
 }
