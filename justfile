@@ -15,7 +15,7 @@ test:
 ci:
     .ci/run
 
-# The long checks, all or by name, into docs/evidence; `just prove --list` shows them (prove/README.md).
+# The checks that a release must pass; or `long`, `benchmarks`, or a name from `just prove --list` (prove/README.md).
 prove *names:
     @python3 -m prove {{names}}
 

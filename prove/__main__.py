@@ -1,25 +1,25 @@
-"""Runs the long checks, and writes docs/evidence/README.md. A part that has passed on the same code is not repeated."""
+"""Runs the gate, the long checks or the benchmarks, and renders their results. See prove/README.md."""
 
 import argparse
 import signal
 import sys
 from pathlib import Path
 
-from . import index, records, register, reproduce
-from .checkout import Checkout, git
+from . import pages, records, register, reproduce
+from .checkout import git
 from .register import Failure, Part
 from .runner import Runner
 
 
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="just prove", description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="NAME", help="parts or groups (default: all)")
+    parser.add_argument("names", nargs="*", metavar="NAME", help="gate (default), long, benchmarks, a group or a part")
     mode = parser.add_mutually_exclusive_group()
     for flag, meaning in {
-        "--list": "print the parts, with their groups and status",
-        "--again": "also repeat parts that have passed",
-        "--index": "only write the index",
-        "--reproduce": "compare pages from seeds with the program's output (default: this commit's share)",
+        "--list": "print the parts, with their groups and last results (default: all parts)",
+        "--again": "also repeat parts that have succeeded on this code",
+        "--index": "only render the index and the figures from the recorded results",
+        "--reproduce": "compare pages from seeds with the program's output (default: all quick ones)",
     }.items():
         mode.add_argument(flag, action="store_true", help=meaning)
     options = parser.parse_intermixed_args()
@@ -29,32 +29,38 @@ def arguments() -> argparse.Namespace:
 
 
 def show(root: Path, parts: list[Part]) -> None:
-    known = records.load(root)
-    checkout = Checkout(root)
+    known = records.load(root, parts)
     for part in parts:
-        print(f"{part.name:26} {','.join(part.groups):22} {records.status(part, known, checkout):21} {part.claim}")
+        status = "not run"
+        if runs := known[part.name]:
+            success = "measured" if part.is_benchmark else "passed"
+            status = f"{'failed' if runs[-1].failure else success} at {runs[-1].commit}"
+        print(f"{part.name:30} {part.tier:11} {','.join(part.groups):26} {status:21} {part.claim}")
+
+
+def run(runner: Runner, chosen: list[Part], repeats: bool) -> bool:
+    if runner.uncommitted:
+        print(f"NOTHING WILL BE RECORDED, because this code is not committed: {', '.join(runner.uncommitted)}", flush=True)
+    due = [part for part in chosen if repeats or not runner.is_done(part)]
+    failed = runner.run_all(due)
+    print(f"{len(due) - len(failed)} succeeded, {len(chosen) - len(due)} had succeeded before, {len(failed)} failed", *failed)
+    return not failed
 
 
 def main() -> bool:
     options = arguments()
     root = Path(git(Path.cwd(), "rev-parse", "--show-toplevel"))
     parts = register.load(root)
-    chosen = register.select(parts, options.names)
+    named = register.select(parts, options.names)
     if options.list:
-        show(root, chosen)
+        show(root, named or parts)
         return True
     if options.index:
-        index.update(root, parts, {})
+        pages.update(root, parts)
         return True
     if options.reproduce:
-        return reproduce.check(root, chosen if options.names else reproduce.turn(root, parts))
-    runner = Runner(root, parts)
-    due = [part for part in chosen if options.again or not runner.has_passed(part)]
-    failed = runner.run_all(due)
-    if not due:
-        index.update(root, parts, {})
-    print(f"{len(due) - len(failed)} passed, {len(chosen) - len(due)} had passed before, {len(failed)} failed", *failed)
-    return not failed
+        return reproduce.check(root, named or [part for part in parts if part.reproducible])
+    return run(Runner(root, parts), named or register.select(parts, ["gate"]), repeats=options.again)
 
 
 if __name__ == "__main__":

@@ -1,40 +1,36 @@
-"""Identifies the code that a part runs on, so that a result is reused only for the same code."""
+"""Asks git which code a result belongs to."""
 
-import hashlib
 import subprocess
 from pathlib import Path
 
-from . import scope
-from .register import REGISTER, Failure, Part
+from .register import Failure
+
+# The manual and the results are not code. So a commit that only records results, or edits a page, has the same code as its parent.
+CODE = [".", ":!docs", ":!*.md"]
+# The code that can change a benchmark's figures: the programs and the scripts that measure them.
+MEASURED_CODE = [*CODE, ":!prove", ":!xtask", ":!.ci", ":!.github", ":!justfile", ":!*/tests/*"]
 
 
 def git(root: Path, *arguments: str) -> str:
-    ran = subprocess.run(["git", *arguments], cwd=root, capture_output=True, text=True, check=False)
+    # Without this option `git status` locks the index, and a commit at the same moment fails.
+    command = ["git", "--no-optional-locks", *arguments]
+    ran = subprocess.run(command, cwd=root, capture_output=True, text=True, check=False)
     if ran.returncode:
         raise Failure(f"git {arguments[0]}: {ran.stderr.strip()}")
     return ran.stdout.removesuffix("\n")
 
 
-def is_code(path: str) -> bool:
-    return bool(path) and not path.startswith("docs/") and not path.endswith(".md")
+def code_commit(root: Path) -> str:
+    """The last commit that changed the code."""
+    return git(root, "log", "-1", "--format=%h", "--abbrev=8", "--", *CODE)
 
 
-class Checkout:
-    """The working tree at one moment."""
+def uncommitted_code(root: Path) -> list[str]:
+    lines = git(root, "status", "--porcelain", "--untracked-files=all", "--", *CODE).splitlines()
+    return [line[3:] for line in lines]
 
-    def __init__(self, root: Path) -> None:
-        def paths(*arguments: str) -> set[str]:
-            return set(filter(is_code, git(root, *arguments, "-z").split("\0")))
 
-        self.root = root
-        new = paths("ls-files", "--others", "--exclude-standard")
-        self.is_clean = not new and not paths("diff", "--name-only", "HEAD")
-        self.commit = git(root, "rev-parse", "--short=8", "HEAD") + ("" if self.is_clean else "-dirty")
-        files = sorted(path for path in paths("ls-files") | new if (root / path).is_file() and path != REGISTER)
-        self.hashes = {path: hashlib.sha256((root / path).read_bytes()).hexdigest() for path in files}
-
-    def fingerprint(self, part: Part) -> str:
-        """A hash of the part's definition and of its code."""
-        files = [(path, self.hashes[path]) for path in scope.files_of(self.root, part, list(self.hashes))]
-        definition = (part.command, part.needs, part.result, part.goals, part.outputs, part.section_lines)
-        return hashlib.sha256(repr((definition, files)).encode()).hexdigest()[:16]
+def are_equal(root: Path, first: str, second: str, paths: list[str]) -> bool:
+    """Whether two commits have the same files at these paths. A commit that git does not know equals no other commit."""
+    command = ["git", "diff", "--quiet", first, second, "--", *paths]
+    return subprocess.run(command, cwd=root, capture_output=True, check=False).returncode == 0

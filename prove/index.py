@@ -1,69 +1,96 @@
-"""Writes the index of the evidence from the register and the records."""
+"""The index of the evidence. It depends only on the register and the records, so no later commit changes it."""
 
-import fcntl
 import os
-import re
-from collections import Counter
 from pathlib import Path
 
-from . import headlines, records
-from .checkout import Checkout
-from .records import Record, Records
+from . import markup
+from .medians import merge_texts
+from .records import Records, Run
 from .register import Part
 
 INDEX = "docs/evidence/README.md"
 HEAD = """# Evidence
 
-`just prove` runs these checks and writes this page; `just prove NAME` runs one part or one group. [The guide](../../prove/README.md) says what
-they need. `$SYNOD` is the release build, and [the register](../../prove/register.toml) defines the other variables.
-Where a part has not passed on this code, its pages may show the figures of an earlier program.
-A benchmark's steal time, where recorded, is the share of CPU time that the host kept from the virtual machine.
-"""
+This page lists what Synod claims, and what happened when each claim was last tested. It has three sections: [the gate](#the-gate),
+[the long checks](#long-checks) and [the benchmarks](#benchmarks).
+
+**Each result belongs to the commit beside it**, and says nothing about later commits. To test the commit that you have, run the row's command;
+the time beside the command is how long it took on two cores, without builds. `just prove` writes this page.
+[Its guide](../../prove/README.md) says what the commands need, and [the register](../../prove/register.toml) has their scripts."""
+INTRODUCTIONS = {
+    "gate": "## The gate\n\n`just prove` runs these checks, which a release must pass. A name that ends in `-gate` is a shorter run of a long check.",
+    "long": "## Long checks\n\n`just prove long` runs these checks, which take too long for every release.",
+    "benchmarks": """## Benchmarks
+
+`just prove benchmarks` runs these measurements. They report figures, and have no goals to meet. A benchmark fails only on an error, such as a lost write
+or watch event. A figure is the median of all runs of one program, with the lowest and the highest value in brackets.
+[Figures](../figures.md) describes the machine. Steal time is the share of CPU time that the host kept from that virtual machine.""",
+}
 
 
-def row(part: Part, record: Record | None, status: str) -> str:
-    claim = [part.claim, *(f"Goal for {goal}." for goal in part.goals)]
+def commits(runs: list[Run]) -> str:
+    return ", ".join(dict.fromkeys(f"`{run.commit}`" for run in runs))
+
+
+def claim(part: Part) -> str:
+    sentences = [part.claim]
     if part.limit:
-        claim.append(f"Limit: {part.limit}")
-    pages = [os.path.relpath(page, Path(INDEX).parent) for page in part.outputs if not page.endswith(".svg")]
-    claim += [f"[{Path(page).name}]({page})" for page in pages]
-    result = [f"**{status}**"]
-    commit = ""
-    if record:
-        result += filter(None, [record.failure, record.misses and f"**{record.misses}**", record.result])
-        commit = f"{record.commit}, {record.seconds // 60}:{record.seconds % 60:02}"
-        if record.stolen_percent is not None:
-            commit += f", {record.stolen_percent:g}% steal time"
-    command = "<br>".join(f"`{line.strip()}`" for line in re.sub(r"\\\n *", "", part.command).splitlines())
-    cells = [f"`{part.name}`", " ".join(claim), ": ".join(result), commit, command]
-    return "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |"
+        sentences.append(f"Limit: {part.limit}")
+    for page in [*part.pages, part.section]:
+        if page.endswith(".md"):
+            sentences.append(f"[{Path(page).name}]({os.path.relpath(page, Path(INDEX).parent)})")
+    return " ".join(sentences)
 
 
-def render(parts: list[Part], known: Records, checkout: Checkout) -> str:
-    statuses = {part.name: records.status(part, known, checkout) for part in parts}
-    counts = ", ".join(f"{count} {status}" for status, count in sorted(Counter(statuses.values()).items()))
-    lines = [HEAD, f"The {len(parts)} parts at commit {checkout.commit}: **{counts}**."]
-    if missing := [f"`{part.name}`" for part in parts if part.name in known and known[part.name].misses]:
-        lines.append(f"These miss a speed goal, within a stated limit: {', '.join(missing)}.")
-    for group in dict.fromkeys(part.groups[0] for part in parts):
-        lines += ["", f"## {group}", "", "| part | claim | result | commit, min:s | command |", "|---|---|---|---|---|"]
-        lines += [row(part, known.get(part.name), statuses[part.name]) for part in parts if part.groups[0] == group]
-    return "\n".join(lines) + "\n"
+def outcome(part: Part, runs: list[Run], result: str) -> str:
+    failures = [run.failure for run in runs if run.failure]
+    sentences = []
+    if failures:
+        share = f" in {len(failures)} of {len(runs)} runs" if len(runs) > 1 else ""
+        sentences.append(f"**Failed{share}:** {failures[-1]}.")
+    elif not part.is_benchmark:
+        sentences.append("**Passed.**")
+    if result:
+        sentences.append(result.removesuffix(".") + ".")
+    stolen = [run.stolen_percent for run in runs if run.stolen_percent]
+    if stolen:
+        sentences.append(f"Steal time, where recorded: up to {max(stolen):g}%.")
+    return " ".join(sentences)
 
 
-def update(root: Path, parts: list[Part], new: Records) -> None:
-    """Adds the new records, and writes the index and the README's figures."""
-    checkout = Checkout(root)
-    with (root / INDEX).open("a") as page:
-        # Several runs may work on different parts.
-        fcntl.flock(page, fcntl.LOCK_EX)
-        known = records.load(root) | new
-        for part in parts:
-            record = known.get(part.name)
-            # Uncommitted code may have been committed since.
-            if record and record.commit.endswith("-dirty") and record.fingerprint == checkout.fingerprint(part):
-                record.commit = checkout.commit
-        records.save(root, {part.name: known[part.name] for part in parts if part.name in known})
-        page.truncate(0)
-        page.write(render(parts, known, checkout))
-        headlines.update(root)
+def row(part: Part, runs: list[Run], results: dict[str, str]) -> list[str]:
+    command = f"`just prove {part.name}`"
+    if not runs:
+        return [claim(part), "Not run yet.", "", command]
+    result = results.get(part.name) or merge_texts([run.result for run in runs if run.result])
+    last = runs[-1]
+    duration = f"{last.seconds} s" if last.seconds < 120 else f"{round(last.seconds / 60)} min"
+    return [claim(part), outcome(part, runs, result), f"{commits(runs)} ({last.date})", f"{command} ({duration})"]
+
+
+def tally(parts: list[Part], records: Records) -> str:
+    """Counts the checks. It names a commit only if all results belong to that commit."""
+    runs = [records[part.name][-1] for part in parts if records[part.name]]
+    failed = sum(1 for run in runs if run.failure)
+    counts = f"Of {len(parts)} checks, {len(runs) - failed} passed when they last ran, {failed} failed, and {len(parts) - len(runs)} have not run yet."
+    different = len({run.commit for run in runs})
+    if different == 1:
+        return f"{counts} All results belong to commit {commits(runs)}."
+    if different > 1:
+        return f"{counts} The results belong to {different} different commits."
+    return counts
+
+
+def render(parts: list[Part], records: Records, results: dict[str, str]) -> str:
+    """`results` has the words for those parts whose result is computed from their data."""
+    blocks = [HEAD]
+    for tier, introduction in INTRODUCTIONS.items():
+        own = [part for part in parts if part.tier == tier]
+        blocks.append(introduction)
+        if tier != "benchmarks":
+            blocks.append(tally(own, records))
+        header = ["what is measured" if tier == "benchmarks" else "claim", "result", "commit (date of the last run)", "command"]
+        for topic in dict.fromkeys(part.topic for part in own):
+            rows = [row(part, records[part.name], results) for part in own if part.topic == topic]
+            blocks += [f"### {topic}", markup.table([header, *rows])]
+    return "\n\n".join(blocks) + "\n"

@@ -1,54 +1,66 @@
-"""Takes a part's result, the figures of its goals and its section of a page from the command's output."""
+"""Takes a part's result and its tables from the output of its command."""
 
-import math
 import re
-from itertools import groupby
 
-from .register import Failure, Goal, Part
+from .records import Table
+from .register import Failure, Finding, Part
+
+DELIMITER_ROW = re.compile(r"\| ?:?---")
+
+
+def matches(finding: Finding, output: str) -> list[tuple[str, ...]]:
+    return [match.groups("") for match in re.finditer(finding.pattern, output, re.MULTILINE)]
+
+
+def sentences(finding: Finding, output: str) -> list[str]:
+    found = matches(finding, output)
+    total = sum(int(captures[0]) for captures in found) if "{total}" in finding.says else 0
+    said = []
+    for captures in found:
+        words = [f"{int(capture):,}" if capture.isdecimal() else capture for capture in captures]
+        said.append(finding.says.format(*words, total=f"{total:,}"))
+    return said
 
 
 def result(part: Part, output: str) -> str:
-    return "; ".join(" ".join(match.split()) for match in re.findall(part.result, output, re.MULTILINE))
+    """The result in words. A sentence that several matches give appears once."""
+    said = [sentence for finding in part.result for sentence in sentences(finding, output)]
+    return "; ".join(dict.fromkeys(said))
 
 
-def check(goal: Goal, output: str) -> list[str]:
-    """Returns the misses that the goal tolerates, and fails at any other."""
-    misses = []
-    figures = re.findall(goal.pattern, output, re.MULTILINE)
-    if not figures:
-        raise Failure(f"the output has no figure for the goal ({goal})")
-    for figure in figures:
-        try:
-            value = float(figure.replace(",", ""))
-        except ValueError:
-            raise Failure(f"{figure} is no number ({goal})") from None
-        lowest = -math.inf if goal.at_least is None else goal.at_least
-        highest = math.inf if goal.at_most is None else goal.at_most
-        if lowest <= value <= highest:
+def check(finding: Finding, output: str) -> None:
+    """A pattern that no longer matches fails too. Otherwise a change of the output would switch its bounds off."""
+    found = matches(finding, output)
+    if not found and not finding.optional:
+        raise Failure(f"the output has no line that matches `{finding.pattern}`")
+    for captures in found:
+        if finding.at_least is not None and count(captures[0]) < finding.at_least:
+            raise Failure(f"expected at least {finding.at_least}, found {captures[0]}")
+        if finding.at_most is not None and count(captures[0]) > finding.at_most:
+            raise Failure(f"expected at most {finding.at_most}, found {captures[0]}")
+
+
+def count(text: str) -> int:
+    try:
+        return int(text.replace(",", ""))
+    except ValueError:
+        raise Failure(f"expected a count, found {text}") from None
+
+
+def tables(part: Part, output: str) -> list[Table]:
+    """The lines for the part's section, split into cells."""
+    found: list[Table] = []
+    for line in output.splitlines():
+        if not re.search(part.section_lines, line):
             continue
-        miss = f"{figure} misses the goal ({goal})"
-        if goal.tolerated is None or not min(lowest, goal.tolerated) <= value <= max(highest, goal.tolerated):
-            raise Failure(miss)
-        misses.append(f"{miss}, within the limit of {goal.tolerated:g}")
-    return misses
-
-
-def markers(part: Part) -> tuple[str, str]:
-    return f"<!-- just prove {part.name} -->", f"<!-- end of {part.name} -->"
-
-
-def with_section(part: Part, page: str, output: str) -> str:
-    """The page with the selected lines between the part's markers: rows as a table, and other lines verbatim."""
-    begin, end = markers(part)
-    head, _, rest = page.partition(begin)
-    _, found, tail = rest.partition(end)
-    if not found:
-        raise Failure(f"{part.section} lacks the markers of {part.name}")
-    lines = [line for line in output.splitlines() if re.search(part.section_lines, line)]
-    if not lines:
-        raise Failure(f"the output has no lines for {part.section}")
-    runs = groupby(lines, lambda line: line.startswith("|"))
-    blocks = ["\n".join(run if is_table else ["```text", *run, "```"]) for is_table, run in runs]
-    # A row above a delimiter row is the header of a further table.
-    blocks = [re.sub(r"\n(?=\|.*\n\| ?:?---)", "\n\n", block) for block in blocks]
-    return head + "\n\n".join([begin, *blocks, end]) + tail
+        if DELIMITER_ROW.match(line):
+            # The row above is a header. If rows precede it, they belong to an earlier table.
+            if found and len(found[-1]) > 1:
+                header = found[-1].pop()
+                found.append([header])
+            continue
+        row = [cell.strip() for cell in line.split("|")[1:-1]] if line.startswith("|") else [line]
+        if not found or len(row) != len(found[-1][0]):
+            found.append([])
+        found[-1].append(row)
+    return found

@@ -1,31 +1,44 @@
-"""The last result of each part. The file is committed, so that any checkout can resume and write the index."""
+"""The results, as committed JSON files: the last run of each check, and all runs of one program for each benchmark."""
 
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from .checkout import Checkout
+from . import checkout
 from .register import Failure, Part
 
-RECORDS = "docs/evidence/results.json"
+CHECKS = "docs/evidence/results.json"
+BENCHMARKS = "docs/evidence/figures"
+
+# Rows of cells. The first row is the header. Lines of plain text are stored as rows of one cell.
+Table = list[list[str]]
 
 
 @dataclass
-class Record:
-    """One run of a part; `failure` is empty if it passed."""
+class Run:
+    """One run of a part's command."""
 
     commit: str
-    fingerprint: str
+    date: str
+    seconds: int
+    # Empty if the command succeeded.
+    failure: str
+    # The result in words, for the index.
     result: str = ""
-    failure: str = ""
-    seconds: int = 0
-    misses: str = ""
+    # The content of the part's section in the manual.
+    tables: list[Table] = field(default_factory=list)
+    # The JSON that the command wrote to $DATA.
+    data: dict[str, Any] = field(default_factory=dict)
     # Measured only for benchmarks.
     stolen_percent: float | None = None
 
+    def to_json(self) -> dict[str, Any]:
+        return {key: value for key, value in asdict(self).items() if value not in (None, [], {})}
 
-Records = dict[str, Record]
+
+# The runs of each part, oldest first. A part that has never run has an empty list.
+Records = dict[str, list[Run]]
 
 
 def without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -36,30 +49,37 @@ def without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return dict(pairs)
 
 
-def load(root: Path) -> Records:
-    try:
-        tables = json.loads((root / RECORDS).read_text(), object_pairs_hook=without_repeats)
-        if incomplete := [name for name, fields in tables.items() if "failure" not in fields]:
-            raise ValueError(f"{incomplete[0]} does not say whether it failed")
-        return {name: Record(**fields) for name, fields in tables.items()}
-    except FileNotFoundError:
+def file_of(part: Part) -> str:
+    return f"{BENCHMARKS}/{part.name}.json" if part.is_benchmark else CHECKS
+
+
+def read(path: Path) -> Records:
+    if not path.exists():
         return {}
+    try:
+        content = json.loads(path.read_text(), object_pairs_hook=without_repeats)
+        return {name: [Run(**fields) for fields in runs] for name, runs in content.items()}
     except (AttributeError, TypeError, ValueError) as error:
-        raise Failure(f"{RECORDS}: {error}; restore it from git") from error
+        raise Failure(f"{path}: {error}; restore it from git") from error
 
 
-def save(root: Path, records: Records) -> None:
-    draft = root / f"{RECORDS}.new"
-    tables = {name: {key: value for key, value in asdict(records[name]).items() if value is not None} for name in records}
-    draft.write_text(json.dumps(tables, indent=1) + "\n")
-    draft.replace(root / RECORDS)
+def load(root: Path, parts: list[Part]) -> Records:
+    files = {file: read(root / file) for file in set(map(file_of, parts))}
+    return {part.name: files[file_of(part)].get(part.name, []) for part in parts}
 
 
-def status(part: Part, records: Records, checkout: Checkout) -> str:
-    record = records.get(part.name)
-    if record is None:
-        return "not run"
-    if not record.failure and not all((checkout.root / page).exists() for page in part.outputs):
-        return "lacks a page"
-    outcome = "failed" if record.failure else "passed"
-    return outcome if record.fingerprint == checkout.fingerprint(part) else f"{outcome} on older code"
+def add(root: Path, part: Part, run: Run) -> None:
+    """A run replaces the part's earlier runs, except that a benchmark keeps those that measured the same program."""
+    path = root / file_of(part)
+    records = read(path)
+    kept = []
+    for earlier in records.get(part.name, []):
+        if part.is_benchmark and checkout.are_equal(root, earlier.commit, run.commit, checkout.MEASURED_CODE):
+            kept.append(earlier)
+    records[part.name] = [*kept, run]
+
+    content = {name: list(map(Run.to_json, records[name])) for name in sorted(records)}
+    path.parent.mkdir(parents=True, exist_ok=True)
+    draft = path.with_suffix(".new")
+    draft.write_text(json.dumps(content, indent=1, ensure_ascii=False) + "\n")
+    draft.replace(path)

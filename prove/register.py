@@ -2,11 +2,12 @@
 
 import re
 import tomllib
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 REGISTER = "prove/register.toml"
+TIERS = ("gate", "long", "benchmarks")
 
 
 class Failure(Exception):
@@ -25,81 +26,93 @@ class Need:
     path: str = ""
     files: list[str] = field(default_factory=list)
     help: str = ""
-    # It reaches the fingerprints through `help`, which must name it.
-    version: str = field(default="", repr=False)
+    version: str = ""
 
     def __post_init__(self) -> None:
-        if self.version and not (self.files and self.version in self.help):
-            raise ValueError(f"need {self.name}: a version needs files, and a help that names it")
+        if self.version and not self.files:
+            raise ValueError(f"need {self.name}: a version needs files")
 
 
 @dataclass(frozen=True)
-class Goal:
-    """Bounds for every number that a pattern captures in the output."""
+class Finding:
+    """A pattern in a command's output, and the words that report it. The bounds apply to its first capture."""
 
-    what: str
     pattern: str
-    at_least: float | None = None
-    at_most: float | None = None
-    # For a speed goal that is known to be missed: the worst figure that does not fail the part.
-    tolerated: float | None = None
+    says: str
+    at_least: int | None = None
+    at_most: int | None = None
+    optional: bool = False
 
-    def __str__(self) -> str:
-        bounds = [("at least", self.at_least), ("at most", self.at_most)]
-        return f"{self.what}: " + " and ".join(f"{word} {bound:g}" for word, bound in bounds if bound is not None)
+    def __post_init__(self) -> None:
+        if not isinstance(self.at_least, int | None) or not isinstance(self.at_most, int | None):
+            raise TypeError("a bound is a whole number, without quotes")
+        # A mistake in the words would otherwise show only at the end of a long run.
+        captures = re.compile(self.pattern).groups
+        self.says.format(*range(captures), total=0)
 
 
 @dataclass(frozen=True)
 class Part:
-    """One claim, and the command that checks it."""
+    """One claim, and the command that checks or measures it."""
 
     name: str
+    tier: str
+    topic: str
     groups: list[str]
     claim: str
     command: str
     minutes: float
-    result: str
     needs: list[Need]
-    goals: list[Goal]
+    result: list[Finding]
     limit: str = ""
     pages: list[str] = field(default_factory=list)
     section: str = ""
     section_lines: str = r"^\|"
-    ci_turn: int = 0
-    crate: str = ""
+    simulation: bool = False
+    reproducible: bool = False
 
     @property
     def is_benchmark(self) -> bool:
-        return "benchmarks" in self.groups
-
-    @property
-    def outputs(self) -> list[str]:
-        return self.pages + ([self.section] if self.section else [])
+        return self.tier == "benchmarks"
 
 
-def expand(value: Any, each: str) -> Any:
+def expand(value: Any, words: dict[str, str]) -> Any:
+    """Replaces the placeholders in a string, or in each string of a list."""
     if isinstance(value, list):
-        return [expand(item, each) for item in value]
-    return value.replace("{each}", each).strip() if isinstance(value, str) else value
+        return [expand(item, words) for item in value]
+    if not isinstance(value, str):
+        return value
+    for placeholder, word in words.items():
+        value = value.replace(placeholder, word)
+    return value.strip()
 
 
-def parse_part(table: dict[str, Any], needs: dict[str, Need]) -> Part:
-    if unknown := set(table.get("needs", [])) - set(needs):
-        raise ValueError(f"unknown needs: {', '.join(sorted(unknown))}")
-    table["needs"] = [needs[name] for name in table.get("needs", [])]
-    table["goals"] = [Goal(**goal) for goal in table.get("goals", [])]
-    part = Part(**table)
+def parse_part(table: dict[str, Any], each: str, needs: dict[str, Need], topics: dict[str, str]) -> Part:
+    words = {"{each}": each, "{size}": str(table.get("size", ""))}
+    keys = {key: expand(value, words) for key, value in table.items() if key not in ("each", "size", "gate")}
+    keys["needs"] = [needs[name] for name in keys.get("needs", [])]
+    keys["result"] = [Finding(**finding) for finding in keys.get("result", [])]
+    part = Part(topic=topics[keys["groups"][0]], **keys)
     re.compile(part.section_lines)
-    if not part.groups or re.compile(part.result).groups > 1:
-        raise ValueError("a part needs a group, and a result with at most one capture")
-    for goal in part.goals:
-        if re.compile(goal.pattern).groups != 1 or (goal.at_least is None and goal.at_most is None):
-            raise ValueError("a goal needs a bound, and a pattern with one capture")
-        if not all(isinstance(bound, int | float | None) for bound in (goal.at_least, goal.at_most, goal.tolerated)):
-            raise ValueError("the bounds of a goal are numbers, without quotes")
-        if goal.tolerated is not None and not (part.limit and part.is_benchmark):
-            raise ValueError("only a benchmark may tolerate a missed goal, and its limit must give the cause")
+    if part.tier not in TIERS:
+        raise ValueError(f"the tier is {part.tier}; expected one of {', '.join(TIERS)}")
+    if part.is_benchmark and any(finding.at_least or finding.at_most for finding in part.result):
+        raise ValueError("a benchmark has no goal; its only bound is `at_most = 0`, for a count of errors")
     return part
+
+
+def parse_variants(table: dict[str, Any], needs: dict[str, Need], topics: dict[str, str]) -> list[Part]:
+    """The parts that one table of the register defines."""
+    parts = []
+    for each in table.get("each", [""]):
+        parts.append(parse_part(table, each, needs, topics))
+        if "gate" in table:
+            short = parse_part(table | table["gate"], each, needs, topics)
+            # The short run has its own record and no section, so it never replaces what the long run has shown.
+            if short.pages:
+                raise ValueError("a part with `gate` cannot have pages: the short run would overwrite them")
+            parts.append(replace(short, name=f"{short.name}-gate", tier="gate", groups=[], section=""))
+    return parts
 
 
 def load(root: Path) -> list[Part]:
@@ -110,23 +123,25 @@ def load(root: Path) -> list[Part]:
         needs = {name: Need(name, **table) for name, table in tables.get("need", {}).items()}
         for table in tables.get("part", []):
             place = f"{REGISTER}, part {table.get('name')}"
-            for each in table.pop("each", [""]):
-                parts.append(parse_part({key: expand(value, each) for key, value in table.items()}, needs))
-    except (OSError, TypeError, ValueError, re.error) as error:
+            parts += parse_variants(table, needs, tables["topics"])
+    except KeyError as error:
+        raise Failure(f"{place}: {error} is not defined") from error
+    except (IndexError, OSError, TypeError, ValueError, re.error) as error:
         reason = re.sub(r".*unexpected keyword argument", "unknown key", str(error))
         raise Failure(f"{place}: {reason}") from error
-    names = [part.name for part in parts] + list({group for part in parts for group in part.groups})
+    groups = {group for part in parts for group in part.groups}
+    names = [*TIERS, *groups, *(part.name for part in parts)]
     if repeated := {name for name in names if names.count(name) > 1}:
         raise Failure(f"{REGISTER}: names used twice: {', '.join(sorted(repeated))}")
     return parts
 
 
 def select(parts: list[Part], names: list[str]) -> list[Part]:
-    """The parts of these names or groups, in the order given; all without a name."""
+    """The parts that these names of parts, groups or tiers select, in the order given."""
     chosen: dict[str, Part] = {}
     for name in names:
-        found = {part.name: part for part in parts if name in (part.name, *part.groups)}
+        found = {part.name: part for part in parts if name in (part.name, part.tier, *part.groups)}
         if not found:
             raise Failure(f"no part or group is named {name}; see `just prove --list`")
         chosen |= found
-    return list(chosen.values()) or parts
+    return list(chosen.values())

@@ -5,18 +5,8 @@ import tempfile
 from pathlib import Path
 
 from . import shell
-from .checkout import git
 from .needs import Provider
 from .register import Failure, Part
-
-
-def turn(root: Path, parts: list[Part]) -> list[Part]:
-    """The share of the pages that this commit checks."""
-    turns = sorted({part.ci_turn for part in parts if part.ci_turn})
-    if not turns:
-        raise Failure("no part has a ci_turn")
-    chosen = turns[int(git(root, "rev-parse", "HEAD"), 16) % len(turns)]
-    return [part for part in parts if part.ci_turn == chosen]
 
 
 def differences(provider: Provider, part: Part) -> list[str]:

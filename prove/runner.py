@@ -1,40 +1,33 @@
-"""Runs parts, and decides whether each has passed."""
+"""Runs parts, and records each result as a result of the commit that the run started on."""
 
+import json
 import os
 import threading
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, nullcontext
-from dataclasses import replace
 from pathlib import Path
 
-from . import host, index, output, records, shell
-from .checkout import Checkout
+from . import checkout, host, output, pages, records, shell
 from .needs import Provider, is_prebuilt
-from .records import Record
+from .records import Run
 from .register import Failure, Part
-
-
-@contextmanager
-def restored(pages: list[Path]) -> Iterator[None]:
-    saved = {page: page.read_bytes() for page in pages if page.exists()}
-    try:
-        yield
-    finally:
-        for page in pages:
-            if page in saved:
-                page.write_bytes(saved[page])
-            else:
-                page.unlink(missing_ok=True)
 
 
 def modified(page: Path) -> int:
     return page.stat().st_mtime_ns if page.exists() else 0
 
 
-def is_trial(part: Part) -> bool:
-    return any(map(is_prebuilt, part.needs))
+def restore(contents: dict[Path, bytes | None]) -> None:
+    for page, content in contents.items():
+        if content is None:
+            page.unlink(missing_ok=True)
+        else:
+            page.write_bytes(content)
+
+
+def report_failure(part: Part, reason: str, log: Path) -> None:
+    tail = [f"    {line}" for line in log.read_text(errors="replace").splitlines()[-15:]]
+    print(*tail, f"{part.name}: FAILED: {reason}", sep="\n", flush=True)
 
 
 class Runner:
@@ -43,76 +36,124 @@ class Runner:
     def __init__(self, root: Path, parts: list[Part]) -> None:
         self.root = root
         self.parts = parts
-        self.checkout = Checkout(root)
+        self.commit = checkout.code_commit(root)
+        self.uncommitted = checkout.uncommitted_code(root)
+        self.records = records.load(root, parts)
         self.provider = Provider(root)
         self.providing = threading.Lock()
 
-    def has_passed(self, part: Part) -> bool:
-        return not is_trial(part) and records.status(part, records.load(self.root), self.checkout) == "passed"
+    def is_trial(self, part: Part) -> bool:
+        """A trial tests something other than a commit, so it leaves no record."""
+        return bool(self.uncommitted) or any(map(is_prebuilt, part.needs))
+
+    def is_done(self, part: Part) -> bool:
+        """Whether the part's last run succeeded on this code."""
+        runs = self.records[part.name]
+        if self.is_trial(part) or not runs or runs[-1].failure:
+            return False
+        return checkout.are_equal(self.root, runs[-1].commit, self.commit, checkout.CODE)
 
     def run_all(self, parts: list[Part]) -> list[str]:
         """Returns those that failed. Simulations use the CPU time that other parts leave; benchmarks run last, alone."""
         benchmarks = [part for part in parts if part.is_benchmark]
-        others = [part for part in parts if part not in benchmarks]
+        checks = [part for part in parts if not part.is_benchmark]
         with ThreadPoolExecutor(os.cpu_count()) as pool:
             try:
-                simulations = {part.name: pool.submit(self.run, part) for part in others if part.crate}
-                passed = {part.name: self.run(part) for part in others if not part.crate}
-                passed |= {name: simulation.result() for name, simulation in simulations.items()}
+                simulations = {part.name: pool.submit(self.run, part) for part in checks if part.simulation}
+                succeeded = {part.name: self.run(part) for part in checks if not part.simulation}
+                succeeded |= {name: simulation.result() for name, simulation in simulations.items()}
             except BaseException:
                 pool.shutdown(wait=False, cancel_futures=True)
                 shell.interrupted.set()
                 raise
-        passed |= {part.name: self.run(part) for part in benchmarks}
-        return [part.name for part in parts if not passed[part.name]]
+        succeeded |= {part.name: self.run(part) for part in benchmarks}
+        return [part.name for part in parts if not succeeded[part.name]]
 
     def run(self, part: Part) -> bool:
         log = self.provider.logs / f"{part.name}.log"
         shell.start_log(log)
         print(f"{part.name}: running; output in {log}", flush=True)
-        record = Record(self.checkout.commit, self.checkout.fingerprint(part))
-        if not is_trial(part) and records.status(part, records.load(self.root), self.checkout) in ("passed", "lacks a page"):
-            # The command rewrites the pages, so the earlier result must not outlast an interruption.
-            index.update(self.root, self.parts, {part.name: replace(record, failure="the run has not finished")})
-        with restored([self.root / page for page in part.outputs]) if is_trial(part) else nullcontext():
-            try:
-                self.check(part, log, record)
-            except Failure as failure:
-                record.failure = str(failure)
-                for line in log.read_text(errors="replace").splitlines()[-15:]:
-                    print(f"    {line}")
-        outcome = f"FAILED: {record.failure}" if record.failure else f"passed in {record.seconds} s"
-        print(": ".join(filter(None, [part.name, outcome, record.misses, record.result])), flush=True)
-        if is_trial(part):
-            print(f"{part.name}: not recorded, because a prebuilt program was used", flush=True)
-        elif Checkout(self.root).fingerprint(part) != record.fingerprint:
-            raise Failure(f"the code changed during the run, so {part.name} is not recorded; run it again")
-        else:
-            index.update(self.root, self.parts, {part.name: record})
-        return not record.failure
-
-    def check(self, part: Part, log: Path, record: Record) -> None:
-        with self.providing:
-            environment = self.provider.provide(part, log)
-        command, minutes = shell.on_spare_cpu(part.command, part.minutes) if part.crate else (part.command, part.minutes)
-        before = {page: modified(self.root / page) for page in part.pages}
-        # The output of builds is no result.
-        offset = log.stat().st_size
-        began, ticks = time.monotonic(), host.ticks()
         try:
-            shell.run(command, self.root, environment, log, minutes)
-        finally:
-            text = log.read_bytes()[offset:].decode(errors="replace")
-            text = text.replace(str(self.provider.target), "target").replace(f"{self.root}/", "")
-            record.seconds = round(time.monotonic() - began)
-            if part.is_benchmark:
-                record.stolen_percent = host.ticks().stolen_percent_since(ticks)
-            record.result = output.result(part, text)
-        if not record.result:
-            raise Failure("the output has no result")
-        if stale := [page for page in part.pages if modified(self.root / page) <= before[page]]:
-            raise Failure(f"the command did not write {', '.join(stale)}")
+            with self.providing:
+                environment = self.provider.provide(part, log)
+        except Failure as failure:
+            # The command has not run, so the part's earlier result stays.
+            report_failure(part, str(failure), log)
+            return False
+
+        run = self.execute_and_record(part, environment, log)
+        if run.failure:
+            report_failure(part, f"{run.failure}. {run.result}", log)
+        else:
+            verb = "measured" if part.is_benchmark else "passed"
+            remark = " (a trial, not recorded)" if self.is_trial(part) else ""
+            print(f"{part.name}: {verb} in {run.seconds} s{remark}. {run.result}", flush=True)
+        return not run.failure
+
+    def execute_and_record(self, part: Part, environment: dict[str, str], log: Path) -> Run:
+        """The part's pages change only together with its record. After a trial or an interruption they are restored."""
+        paths = [self.root / page for page in part.pages]
+        before = {path: path.read_bytes() if path.exists() else None for path in paths}
+        try:
+            run = self.execute(part, environment, log)
+            if not self.is_trial(part):
+                self.require_unchanged_code(part)
+        except BaseException:
+            restore(before)
+            raise
+        if self.is_trial(part):
+            restore(before)
+        else:
+            pages.update(self.root, self.parts, (part, run))
+        return run
+
+    def require_unchanged_code(self, part: Part) -> None:
+        is_same_commit = checkout.are_equal(self.root, self.commit, "HEAD", checkout.CODE)
+        if not is_same_commit or checkout.uncommitted_code(self.root):
+            raise Failure(f"the code changed during the run, so {part.name} is not recorded; commit, and run it again")
+
+    def execute(self, part: Part, environment: dict[str, str], log: Path) -> Run:
+        command = part.command
+        minutes = part.minutes
+        if part.simulation:
+            command, minutes = shell.on_spare_cpu(command, minutes)
+        data = self.provider.logs / f"{part.name}.json"
+        data.unlink(missing_ok=True)
+        written_before = {page: modified(self.root / page) for page in part.pages}
+        # The log starts with the output of builds, which is no result.
+        offset = log.stat().st_size
+
+        run = Run(self.commit, time.strftime("%Y-%m-%d"), seconds=0, failure="")
+        began = time.monotonic()
+        ticks = host.ticks()
+        try:
+            shell.run(command, self.root, environment | {"DATA": str(data)}, log, minutes)
+        except Failure as failure:
+            run.failure = str(failure)
+        run.seconds = round(time.monotonic() - began)
+        if part.is_benchmark:
+            run.stolen_percent = host.ticks().stolen_percent_since(ticks)
+
+        text = log.read_bytes()[offset:].decode(errors="replace")
+        text = text.replace(str(self.provider.target), "target").replace(f"{self.root}/", "")
+        run.result = output.result(part, text)
         if part.section:
-            path = self.root / part.section
-            path.write_text(output.with_section(part, path.read_text(), text))
-        record.misses = "; ".join(miss for goal in part.goals for miss in output.check(goal, text))
+            run.tables = output.tables(part, text)
+        try:
+            if data.exists():
+                run.data = json.loads(data.read_text())
+            self.verify(part, run, text, written_before)
+        except (Failure, json.JSONDecodeError) as failure:
+            run.failure = run.failure or str(failure)
+        return run
+
+    def verify(self, part: Part, run: Run, text: str, written_before: dict[str, int]) -> None:
+        """A command that exits with status 0 must also show that it has done its work."""
+        for finding in part.result:
+            output.check(finding, text)
+        if not run.result and not run.data:
+            raise Failure("the command gave no result")
+        if part.section and not run.tables:
+            raise Failure(f"the output has no lines for {part.section}")
+        if stale := [page for page in part.pages if modified(self.root / page) <= written_before[page]]:
+            raise Failure(f"the command did not write {', '.join(stale)}")

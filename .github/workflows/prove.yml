@@ -6,7 +6,7 @@ on:
   workflow_dispatch:
     inputs:
       parts:
-        description: Parts or groups; all if empty
+        description: gate, long, benchmarks, groups or parts; everything if empty
 
 permissions:
   contents: read
@@ -19,7 +19,7 @@ jobs:
     runs-on: [self-hosted, prove]
     timeout-minutes: 1440
     env:
-      PARTS: ${{ inputs.parts }}
+      PARTS: ${{ inputs.parts || 'gate long benchmarks' }}
       SYNOD_ETCD: ${{ vars.SYNOD_ETCD }}
       SYNOD_ETCD_3_4_SUITE: ${{ vars.SYNOD_ETCD_3_4_SUITE }}
       SYNOD_NATS: ${{ vars.SYNOD_NATS }}
@@ -34,6 +34,7 @@ jobs:
         with:
           name: evidence
           path: |
+            README.md
             docs/evidence
             docs/figures.md
             target/prove/logs

@@ -1,11 +1,11 @@
-"""The project's own register is valid, and agrees with the pages."""
+"""The project's own register is valid, and its pages are what the recorded results give."""
 
 import re
 import subprocess
 import unittest
 from pathlib import Path
 
-from prove import index, output, records, register
+from prove import output, pages, records, register
 from prove.checkout import git
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -13,19 +13,22 @@ PARTS = register.load(ROOT)
 
 
 class RegisterTest(unittest.TestCase):
-    def test_every_page_of_the_evidence_is_regenerated(self) -> None:
-        pages = {str(path.relative_to(ROOT)) for path in (ROOT / "docs/evidence").rglob("*") if path.is_file()}
-        written = {page for part in PARTS for page in part.outputs if page.startswith("docs/evidence/")}
-        self.assertEqual(pages, written | {index.INDEX, records.RECORDS})
+    def test_the_committed_pages_are_rendered_from_the_results(self) -> None:
+        for name, text in pages.render(ROOT, PARTS).items():
+            with self.subTest(name):
+                self.assertEqual((ROOT / name).read_text(), text, "run `just prove --index`")
+
+    def test_every_file_and_record_of_the_evidence_has_a_source(self) -> None:
+        files = {str(path.relative_to(ROOT)) for path in (ROOT / "docs/evidence").rglob("*") if path.is_file()}
+        written = {page for part in PARTS for page in [*part.pages, records.file_of(part)]}
+        self.assertLessEqual(files, written | set(pages.render(ROOT, PARTS)))
+        self.assertLessEqual(set(records.read(ROOT / records.CHECKS)), {part.name for part in PARTS})
 
     def test_sections_have_their_markers(self) -> None:
         for part in PARTS:
-            for marker in output.markers(part) if part.section else ():
-                self.assertEqual((ROOT / part.section).read_text().count(marker), 1, marker)
-
-    def test_the_index_has_every_part(self) -> None:
-        listed = re.findall(r"^\| `(.+?)`", (ROOT / index.INDEX).read_text(), re.MULTILINE)
-        self.assertCountEqual(listed, [part.name for part in PARTS], "run `just prove --index`")
+            if part.section:
+                names = [name for _, name, _ in pages.MARKED.findall((ROOT / part.section).read_text())]
+                self.assertEqual(names.count(part.name), 1, part.name)
 
     def test_commands_parse_and_have_their_scripts_and_variables(self) -> None:
         for part in PARTS:
@@ -39,3 +42,17 @@ class RegisterTest(unittest.TestCase):
     def test_parts_that_the_manual_cites_exist(self) -> None:
         cited = git(ROOT, "grep", "-ohE", "`just prove( [a-z][a-z0-9.-]*)+`").replace("`", "").splitlines()
         register.select(PARTS, [name for command in cited for name in command.split()[2:]])
+
+    def test_an_error_fails_a_benchmark(self) -> None:
+        lines = {
+            "failover-table": "| is killed | Synod | 11 ms | 44 ms | {} |",
+            "failover-load": "| Synod | {} | 92,588,193 | 0 | 435 ms |",
+            "slow-disks": "synod: {} of 60 writes failed",
+            "bench-overload": "| synod | another user | 414 | 10.0 x | 0.5 x | 182.4 ms | 21.1 ms | 71.8 ms | {} of 1000 |",
+        }
+        for part in register.select(PARTS, list(lines)):
+            with self.subTest(part.name):
+                (errors,) = [finding for finding in part.result if finding.at_most == 0]
+                output.check(errors, lines[part.name].format(0))
+                with self.assertRaisesRegex(register.Failure, "at most 0, found 1"):
+                    output.check(errors, lines[part.name].format(1))

@@ -11,11 +11,14 @@ from pathlib import Path
 
 from prove.checkout import git
 from prove.index import INDEX
-from prove.records import RECORDS
+from prove.pages import PAGES
+from prove.records import CHECKS
 from prove.register import REGISTER
 
 PAGE = "docs/evidence/page.txt"
 NEEDS = """
+[topics]
+all = "Everything"
 [need]
 build = { command = "echo build >>target/ran; echo got 0 | tee target/program", variable = "PROGRAM", path = "program" }
 broken = { command = "echo broken >>target/ran; false" }
@@ -23,18 +26,33 @@ peer = { variable = "PEER", files = ["server"], version = "2.10", help = "PEER n
 """
 
 
+def toml(value: object) -> str:
+    if isinstance(value, dict):
+        return "{ " + ", ".join(f"{key} = {toml(item)}" for key, item in value.items()) + " }"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(toml, value)) + "]"
+    return json.dumps(value)
+
+
+def got(**bounds: object) -> list[dict[str, object]]:
+    return [{"pattern": r"got (\d+)", "says": "It got {0} apples", **bounds}]
+
+
 def part(name: str, command: str = "echo got 7", **keys: object) -> str:
-    table = {"name": name, "groups": ["all"], "claim": "It holds.", "minutes": 1, "result": r"got \d+"} | keys
+    table = {"name": name, "tier": "gate", "groups": ["all"], "claim": "It holds.", "minutes": 1, "result": got()} | keys
     table["command"] = f'echo {name} >>"$TARGET/ran"; {command}'
-    return "[[part]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in table.items())
+    return "[[part]]\n" + "".join(f"{key} = {toml(value)}\n" for key, value in table.items())
 
 
 class RunnerTest(unittest.TestCase):
     def setUp(self) -> None:
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         git(self.root, "init")
+        for key, value in {"user.name": "Test", "user.email": "test@localhost", "commit.gpgSign": "false"}.items():
+            git(self.root, "config", key, value)
         self.write(".gitignore", "target")
-        self.write(PAGE, "old\n")
+        for page in (PAGE, *PAGES):
+            self.write(page, "old\n")
 
     def write(self, path: str, text: str) -> None:
         (self.root / path).parent.mkdir(parents=True, exist_ok=True)
@@ -47,7 +65,7 @@ class RunnerTest(unittest.TestCase):
         if parts:
             self.write(REGISTER, NEEDS + "".join(parts))
         git(self.root, "add", ".")
-        git(self.root, "-c", "user.name=Test", "-c", "user.email=test@localhost", "commit", "--no-gpg-sign", "-m", "Test")
+        git(self.root, "commit", "-m", "Test")
         return git(self.root, "rev-parse", "--short=8", "HEAD")
 
     def prove(self, status: int, *arguments: str, **variables: str) -> list[str]:
@@ -67,101 +85,101 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual(self.prove(1, "all"), ["a"])
         self.assertEqual(self.prove(0, "--again", "c"), ["build", "c"])
 
-    def test_a_result_lasts_until_its_code_or_command_changes(self) -> None:
-        self.commit(part("a"), part("b", "echo got 1 bench/script"))
-        self.prove(0)
-        for path, due in [(PAGE, []), ("README.md", []), ("bench/script", ["b"]), ("main.rs", ["a", "b"])]:
-            self.write(path, "changed")
-            self.assertEqual(self.prove(0), due, path)
-        self.commit(part("a"), part("b"))
-        self.assertEqual(self.prove(0), ["b"])
+    def test_the_gate_and_the_long_run_have_separate_records(self) -> None:
+        self.write(PAGE, "<!-- generated: a --><!-- end of a -->")
+        sized = part("a", "echo '| got {size} | x |'", tier="long", size=1000, gate={"size": 10}, section=PAGE)
+        self.commit(sized, part("b"), part("c", tier="benchmarks"))
+        self.assertEqual(self.prove(0, "long"), ["a"])
+        self.assertEqual(self.prove(0), ["a", "b"])
+        self.assertEqual(self.prove(0, "benchmarks"), ["c"])
+        self.assertRegex(self.read(INDEX), "(?s)got 10 apples.*prove a-gate`.*## Long.*got 1,000 apples.*prove a`")
+        self.assertIn("| got 1000 | x |", self.read(PAGE))
 
-    def write_crates(self) -> None:
-        self.write("Cargo.toml", 'workspace.dependencies = { node = { path = "node" }, bytes = "1" }')
-        self.write("sim/Cargo.toml", "dependencies = { node.workspace = true, bytes.workspace = true }")
-        self.write("node/Cargo.toml", 'target.unix.dependencies.core.path = "../core"')
-        self.write("core/Cargo.toml", "")
-
-    def test_only_the_code_that_a_part_runs_counts(self) -> None:
-        self.write_crates()
-        self.write("bench/outer", "bench/inner")
-        self.commit(part("b", "echo got 1 bench/outer"), part("s", crate="sim"), part("t", "echo got 1 cargo test"))
+    def test_a_later_commit_changes_no_record_and_no_page(self) -> None:
+        first = self.commit(part("a"), part("b"))
         self.prove(0)
-        changes = {"core/src/a.rs": "bst", "front/src/a.rs": "bt", "core/tests/a.rs": "t", "Cargo.lock": "bst"}
-        changes |= {"lab/failover/src/a.rs": "t", "justfile": "", "rust-toolchain.toml": "bst"}
-        for path, due in (changes | {"bench/inner": "b", "bench/rig.py": "b", "bench/other": ""}).items():
-            self.write(path, "changed")
-            self.assertCountEqual(self.prove(0), due, path)
+        self.commit()
+        self.assertEqual(self.prove(0), [], "a commit of results is no new code")
+        self.write("main.rs", "// A comment.")
+        second = self.commit()
+        self.prove(0, "--index")
+        self.assertEqual(git(self.root, "status", "--porcelain"), "")
+        self.assertIn(f"All results belong to commit `{first}`", self.read(INDEX))
+
+        self.assertEqual(self.prove(0, "b"), ["b"])
+        self.assertRegex(self.read(INDEX), f"(?s)2 different commits.*`{first}`.*prove a`.*`{second}`.*prove b`")
+
+    def test_documentation_may_be_committed_during_a_run(self) -> None:
+        first = self.commit(part("a", "echo got 1 | tee README.md; git commit -qam Edit"), part("b"))
+        self.prove(0)
+        self.assertIn(f"2 passed when they last ran, 0 failed, and 0 have not run yet. All results belong to commit `{first}`", self.read(INDEX))
+
+    def test_a_benchmark_keeps_all_runs_of_one_program(self) -> None:
+        self.write(PAGE, "head <!-- generated: a --><!-- end of a --> tail")
+        speed = part("a", 'echo "| load | rate |"; echo "|---|---|"; echo "| put | got $RATE |"', tier="benchmarks", section=PAGE)
+        self.commit(speed)
+        self.prove(0, "a", RATE="50")
+        self.prove(0, "--again", "a", RATE="344")
+        self.commit(speed, part("b"))
+        self.prove(0, "a", RATE="60")
+        self.assertRegex(self.read(PAGE), r"(?s)^head .*\| put \| got 60 \(50 to 344\) \|.* 3 runs .* tail$")
+        self.assertIn("| It got 60 (50 to 344) apples.", self.read(INDEX))
+        self.assertNotIn("Passed", self.read(INDEX))
+
+        self.write("main.rs", "")
+        self.commit()
+        self.prove(0, "a", RATE="7")
+        self.assertIn("| put | got 7 |", self.read(PAGE))
+
+    def test_a_repeat_does_not_hide_the_failure_of_a_benchmark(self) -> None:
+        self.commit(part("a", """echo '{"rate": 5}' >"$DATA"; exit $STATUS""", tier="benchmarks", result=[]))
+        self.prove(1, "a", STATUS="1")
+        self.prove(0, "a", STATUS="0")
+        self.assertIn("**Failed in 1 of 2 runs:** exit status 1", self.read(INDEX))
+        runs = json.loads(self.read("docs/evidence/figures/a.json"))["a"]
+        self.assertEqual([run["data"] for run in runs], [{"rate": 5}] * 2)
 
     def test_simulations_run_beside_all_parts_but_benchmarks(self) -> None:
-        self.write_crates()
         self.commit(
-            part("speed", "cat target/simulated", groups=["benchmarks"]),
-            part("sim", "until [ -e target/real ]; do sleep 0.1; done; echo got $(nice) | tee target/simulated", crate="sim"),
+            part("speed", "cat target/simulated", tier="benchmarks"),
+            part("sim", "until [ -e target/real ]; do sleep 0.1; done; echo got $(nice) | tee target/simulated", simulation=True),
             part("real", "echo got 1 | tee target/real"),
-            part("endless", "while :; do :; done", crate="sim", minutes=0.01),
+            part("endless", "while :; do :; done", simulation=True, minutes=0.01),
         )
-        self.prove(1)
-        self.assertIn("3 passed, 0 had passed before, 1 failed endless", self.output)
+        self.prove(1, "all")
+        self.assertIn("3 succeeded, 0 had succeeded before, 1 failed endless", self.output)
         self.assertIn("limit of CPU time", self.output)
         self.assertEqual(self.read("target/simulated"), "got 19\n")
 
     def test_an_interruption_stops_simulations(self) -> None:
-        self.write_crates()
-        self.commit(part("a", "echo $$ >target/pid; sleep 0.5; kill $PPID; exec sleep 600", crate="sim"))
+        self.commit(part("a", "echo $$ >target/pid; sleep 0.5; kill $PPID; exec sleep 600", simulation=True))
         self.prove(1)
         self.assertRaises(ProcessLookupError, os.kill, int(self.read("target/pid")), 0)
         self.assertFalse((self.root / INDEX).exists())
 
-    def test_the_index_names_the_code_of_each_result(self) -> None:
-        first = self.commit(part("a", needs=["build"]), part("b"), part("c"))
-        self.prove(0, "a")
-        self.write("main.rs", "")
-        self.prove(0, "b")
-        self.assertIn(f"**passed**: got 7 | {first}-dirty,", self.read(INDEX))
-        second = self.commit()
-        self.prove(0, "--index")
-        for text in (f"**passed on older code**: got 7 | {first},", f"**passed**: got 7 | {second},", "**not run**"):
-            self.assertIn(text, self.read(INDEX))
-
     def test_each_kind_of_failure_is_recorded(self) -> None:
-        def goal(word: str, bound: str) -> str:
-            return f"goals = [{{ what = 'n', pattern = '{word} (.)', {bound} }}]\n"
-
         failures = {
             "exit status 1": part("pipe", "false | cat; echo got 1"),
-            "the output has no result": part("silent", "true"),
+            "the output has no line that matches": part("silent", "true"),
+            "the command gave no result": part("empty", result=[]),
             "not finished": part("slow", "sleep 60", minutes=0.001),
             "the command did not write": part("stale", pages=[PAGE]),
-            "9 misses the goal": part("high", "echo got 1 got 9") + goal("got", "at_most = 8"),
-            "7 misses the goal": part("low") + goal("got", "at_least = 8"),
-            "the output has no figure": part("absent") + goal("other", "at_most = 8"),
-            "needs peer: PEER is not set; PEER names": part("alone", needs=["build", "peer"]),
-            "needs broken": part("{each}", each=["x", "y"], needs=["broken"]),
+            "the output has no lines for": part("bare", section=PAGE),
+            "expected at most 8, found 9": part("high", "echo got 1 got 9", result=got(at_most=8)),
+            "expected at least 8, found 7": part("low", result=got(at_least=8)),
         }
-        self.commit(*failures.values(), part("met") + goal("got", "at_least = 7, at_most = 7"))
-        ran = self.prove(1)
-        self.assertEqual((ran.count("broken"), ran.count("build")), (1, 0))
-        self.assertIn("**10 failed, 1 passed**", self.read(INDEX))
-        for reason in failures:
-            self.assertIn(f"**failed**: {reason}", self.read(INDEX))
-
-    def test_a_tolerated_miss_is_shown_and_a_worse_one_fails(self) -> None:
-        goal = "goals = [{ what = 'n', pattern = 'got (.)', at_most = 5, tolerated = 7 }]\n"
-        self.commit(part("n{each}", "echo got {each}", each=["5", "7", "8"], groups=["benchmarks"], limit="syncs.") + goal)
+        self.commit(*failures.values(), part("met", result=got(at_least=7, at_most=7)))
         self.prove(1)
-        self.assertIn("1 failed n8", self.output)
-        for text in ("within a stated limit: `n7`.", "**7 misses the goal (n: at most 5), within the limit of 7**"):
-            self.assertIn(text, self.read(INDEX))
-        self.commit(part("a", limit="none.") + goal)
-        self.assertEqual(self.prove(1), [])
-        self.assertIn("only a benchmark", self.output)
+        self.assertIn("1 passed when they last ran, 8 failed", self.read(INDEX))
+        for reason in failures:
+            self.assertIn(f"**Failed:** {reason}", self.read(INDEX))
 
-    def test_the_index_shows_the_steal_time_of_benchmarks(self) -> None:
-        self.commit(part("a"), part("b", "sleep 0.1; echo got 7", groups=["benchmarks"]))
-        self.prove(0)
-        rows = [line for line in self.read(INDEX).splitlines() if "% steal time" in line]
-        self.assertEqual([row.split()[1] for row in rows], ["`b`"])
+    def test_a_part_that_lacks_something_fails_without_a_record(self) -> None:
+        self.commit(part("alone", needs=["build", "peer"]), part("{each}", each=["x", "y"], needs=["broken"]))
+        self.assertEqual(self.prove(1), ["broken"])
+        self.assertIn("needs peer: PEER is not set; PEER names", self.output)
+        self.assertIn("3 failed alone x y", self.output)
+        self.assertFalse((self.root / CHECKS).exists())
 
     def test_a_peer_of_another_version_is_refused(self) -> None:
         self.commit(part("a", needs=["peer"]))
@@ -175,24 +193,25 @@ class RunnerTest(unittest.TestCase):
             self.assertIn("server is not version 2.10", self.output)
         self.write("target/peer/server", "#!/bin/sh\necho server: v2.10.29")
         self.assertEqual(self.prove(0, PEER=f"{self.root}/target/peer"), ["a"])
-        register = self.read(REGISTER)
-        for old, new in [('files = ["server"], ', ""), ('"2.10"', '"2.11"')]:
-            self.write(REGISTER, register.replace(old, new))
-            self.prove(1)
-            self.assertIn("a version needs files, and a help", self.output)
-        self.write(REGISTER, register.replace("2.10", "2.11"))
-        self.prove(1, PEER=f"{self.root}/target/peer")
-        self.assertIn("server is not version 2.11", self.output)
 
     def test_a_prebuilt_program_leaves_no_record_and_no_page(self) -> None:
         self.commit(part("a", f'"$PROGRAM" got 3 | tee {PAGE}', needs=["build"], pages=[PAGE]))
         self.assertEqual(self.prove(0, PROGRAM="/bin/echo"), ["a"])
         self.assertEqual(git(self.root, "status", "--porcelain"), "")
 
+    def test_uncommitted_code_leaves_no_record_and_no_page(self) -> None:
+        self.commit(part("a", f"echo got 3 | tee {PAGE}", pages=[PAGE]))
+        self.write("main.rs", "")
+        self.assertEqual(self.prove(0), ["a"])
+        self.assertIn("not committed: main.rs", self.output)
+        self.assertEqual(git(self.root, "status", "--porcelain"), "?? main.rs")
+
     def test_code_that_changes_during_a_part_is_not_proved(self) -> None:
-        self.commit(part("a", "echo got 1 | tee main.rs"))
-        self.prove(1)
-        self.assertFalse((self.root / INDEX).exists())
+        for command in ("echo got 1 | tee main.rs", "echo got 2 | tee main.rs; git commit -qam Edit"):
+            self.commit(part("a", command))
+            self.prove(1)
+            self.assertIn("the code changed during the run", self.output)
+            self.assertFalse((self.root / CHECKS).exists())
 
     def test_an_interrupted_run_stops_its_command_and_keeps_earlier_results(self) -> None:
         self.commit(part("a"), part("b", "echo $$ >target/pid; sleep 0.5; kill $PPID; exec sleep 60"))
@@ -200,17 +219,15 @@ class RunnerTest(unittest.TestCase):
         self.assertRaises(ProcessLookupError, os.kill, int(self.read("target/pid")), 0)
         self.assertEqual(self.prove(0, "a"), [])
 
-    def test_a_pass_does_not_outlast_its_page_or_an_interrupted_repeat(self) -> None:
-        command = f'echo got 1 | tee {PAGE}; [ -z "${{SIGNAL-}}" ] || {{ kill -$SIGNAL $PPID; exec sleep 60; }}'
+    def test_an_interrupted_repeat_keeps_the_result_and_its_page(self) -> None:
+        command = f'echo got 1 ${{SIGNAL-}} | tee {PAGE}; [ -z "${{SIGNAL-}}" ] || {{ kill -$SIGNAL $PPID; exec sleep 60; }}'
         self.commit(part("a", command, pages=[PAGE]))
         self.prove(0)
-        (self.root / PAGE).unlink()
-        self.assertEqual(self.prove(1, SIGNAL="INT"), ["a"])
-        self.assertEqual(self.prove(0), ["a"])
+        self.commit()
         self.addCleanup(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, signal.SIG_DFL))
         for name in ("INT", "HUP"):
-            self.prove(1, "--again", SIGNAL=name)
-            self.assertEqual(self.prove(0), ["a"], name)
+            self.assertEqual(self.prove(1, "--again", SIGNAL=name), ["a"])
+            self.assertEqual(git(self.root, "status", "--porcelain"), "")
 
     def test_a_part_does_not_start_beside_the_command_of_a_killed_run(self) -> None:
         self.commit(part("a", "echo $$ >target/pid; kill -9 $PPID; exec sleep 60"))
@@ -222,34 +239,19 @@ class RunnerTest(unittest.TestCase):
     def test_badly_merged_records_hide_no_failure(self) -> None:
         self.commit(part("a", "false"))
         self.prove(1)
-        failure, records = '"failure": "exit status 1",', self.read(RECORDS)
+        failure, records = '"failure": "exit status 1",', self.read(CHECKS)
         for merged in ("", failure + '"failure": "",'):
-            self.write(RECORDS, records.replace(failure, merged))
+            self.write(CHECKS, records.replace(failure, merged))
             self.assertEqual(self.prove(1), [])
             self.assertIn("restore it from git", self.output)
-
-    def test_a_run_with_nothing_to_do_writes_the_index(self) -> None:
-        self.commit(part("a"))
-        self.prove(0)
-        self.write(INDEX, "edited")
-        last = self.commit()
-        self.assertEqual(self.prove(0), [])
-        self.assertIn(f"at commit {last}: **1 passed**", self.read(INDEX))
 
     def test_a_register_with_a_byte_order_mark_is_read(self) -> None:
         self.commit(part("a"))
         self.write(REGISTER, "\ufeff" + self.read(REGISTER).replace("\n", "\r\n"))
         self.assertEqual(self.prove(0), ["a"])
 
-    def test_a_section_is_replaced(self) -> None:
-        page = "head\n<!-- just prove a -->\n\n{}\n\n<!-- end of a -->\ntail\n"
-        self.write(PAGE, page.format("old"))
-        self.commit(part("a", "echo got 1; echo '| row |'", section=PAGE))
-        self.prove(0)
-        self.assertEqual(self.read(PAGE), page.format("| row |"))
-
     def test_a_stale_page_does_not_reproduce(self) -> None:
-        self.commit(part("a", f"echo got 1 | tee {PAGE}", pages=[PAGE], ci_turn=1), part("b"))
+        self.commit(part("a", f"echo got 1 | tee {PAGE}", pages=[PAGE], reproducible=True), part("b"))
         self.assertEqual(self.prove(1, "--reproduce"), ["a"])
         self.assertEqual(self.read(PAGE), "old\n")
         self.prove(0)
@@ -260,6 +262,13 @@ class RunnerTest(unittest.TestCase):
             self.commit(parts)
             self.assertEqual(self.prove(1, "a", "typo"), [])
             self.assertIn("typo", self.output)
-        self.commit(part("a") + "goals = [{ what = 'n', pattern = 'got (.)', at_most = '9' }]")
-        self.assertEqual(self.prove(1), [])
-        self.assertIn("without quotes", self.output)
+        mistakes = {
+            "without quotes": part("a", result=got(at_most="9")),
+            "a benchmark has no goal": part("a", tier="benchmarks", result=got(at_most=50)),
+            "would overwrite": part("a", tier="long", gate={"size": 1}, pages=[PAGE]),
+            "index 1 out of range": part("a", result=got(says="{1}")),
+        }
+        for message, mistake in mistakes.items():
+            self.commit(mistake)
+            self.assertEqual(self.prove(1), [])
+            self.assertIn(message, self.output)

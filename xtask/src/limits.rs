@@ -15,7 +15,7 @@ use crate::value::{Value, evaluate};
 /// The page, from the workspace's root.
 pub(crate) const PAGE: &str = "docs/reference/limits.md";
 
-const BEGIN: &str = "<!-- limits: written by `cargo xtask limits` -->";
+const BEGIN: &str = "<!-- generated: limits -->";
 const END: &str = "<!-- end of limits -->";
 
 /// The directories with crates.

@@ -1,9 +1,7 @@
 //! Chores of the workspace, run as `cargo xtask <chore>`.
 //!
-//! `limits` writes the tables of `docs/reference/limits.md` from the limits in the sources. `figures` writes the tables and
-//! charts of `docs/figures.md` and `docs/evidence/figures/` from the results of measurements.
+//! `limits` writes the tables of `docs/reference/limits.md` from the limits in the sources.
 
-mod figures;
 mod limits;
 mod source;
 mod value;
@@ -15,10 +13,9 @@ fn main() -> ExitCode {
     let chore = std::env::args().nth(1);
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask lies inside the workspace");
     let done = match chore.as_deref() {
-        Some("figures") => figures::write(workspace),
         Some("limits") => limits::write(workspace),
         _ => {
-            eprintln!("usage: cargo xtask figures|limits");
+            eprintln!("usage: cargo xtask limits");
             return ExitCode::from(2);
         }
     };

@@ -148,7 +148,7 @@ fn span(time: Duration) -> String {
 }
 
 /// With commas between thousands; a large power of two as one.
-pub(crate) fn count(number: i128) -> String {
+fn count(number: i128) -> String {
     if number >= 1 << 40 && number & (number - 1) == 0 {
         return format!("2^{}", number.trailing_zeros());
     }

@@ -11,7 +11,7 @@ use serde_json::json;
 use synod_rig::{Cluster, Latency, Member, http, wait_for};
 
 use crate::options::Options;
-use crate::report::{Report, count, millis, seconds};
+use crate::report::{Report, count, millis};
 use crate::store::{Leader, Store, all_endpoints};
 use crate::time::{now_us, positive_duration, sleep, timestamp};
 use crate::waits::WARM_UP;
@@ -25,7 +25,7 @@ const AFTER_CUT: Duration = Duration::from_secs(3);
 pub(crate) struct Settings {
     /// Duration of a cut
     #[arg(long, default_value = "12s", value_parser = positive_duration)]
-    pub(crate) lasts: Duration,
+    lasts: Duration,
     /// How often each member is cut off
     #[arg(long, default_value = "1")]
     rounds: NonZeroU32,
@@ -130,7 +130,5 @@ pub(crate) fn measure(settings: &Settings, options: &Options) -> Result<Report> 
             Ok(())
         })?;
     }
-    report.notes.push(format!("One client with all endpoints; each cut lasts {}.", seconds(settings.lasts)));
-    report.add_verdict();
     Ok(report)
 }

@@ -13,7 +13,7 @@ use serde_json::json;
 use synod_rig::{Cluster, Latency, Process};
 
 use crate::options::Options;
-use crate::report::{Report, count, millis, seconds};
+use crate::report::{Report, count, millis};
 use crate::store::{Leader, Store, all_endpoints, tls_flags};
 use crate::time::{duration, positive_duration, sleep};
 use crate::waits::WARM_UP;
@@ -53,24 +53,18 @@ pub(crate) struct Busy {
 }
 
 pub(crate) fn load(settings: &Load, options: &Options) -> Result<Report> {
-    settings.stress(options).measure("Saturating load", options)
+    settings.stress(options).measure(options)
 }
 
 pub(crate) fn delay(&Delay { duration, delay, jitter }: &Delay, options: &Options) -> Result<Report> {
     ensure!(jitter <= delay, "--jitter must be between 0 and --delay");
     let relays = (!delay.is_zero()).then_some(Latency { delay, jitter });
-    let title = format!(
-        "A delay of {} ± {} ms in each direction between members",
-        delay.as_millis(),
-        jitter.as_millis()
-    );
-    Stress { name: "delay", duration, relays, generator: None, busy_processes: 0 }.measure(&title, options)
+    Stress { name: "delay", duration, relays, generator: None, busy_processes: 0 }.measure(options)
 }
 
 pub(crate) fn busy(settings: &Busy, options: &Options) -> Result<Report> {
     let busy_processes = 2 * std::thread::available_parallelism()?.get();
-    let title = format!("Saturating load beside {busy_processes} busy processes");
-    Stress { name: "busy", busy_processes, ..settings.load.stress(options) }.measure(&title, options)
+    Stress { name: "busy", busy_processes, ..settings.load.stress(options) }.measure(options)
 }
 
 impl Load {
@@ -99,20 +93,14 @@ struct LoadResult {
 }
 
 impl Stress<'_> {
-    fn measure(&self, title: &str, options: &Options) -> Result<Report> {
+    fn measure(&self, options: &Options) -> Result<Report> {
         let mut report = Report::new(
             "| store | elections | requests | failed requests | longest wait |\n|---|---:|---:|---:|---:|",
         );
         for store in options.stores()? {
-            eprintln!("{}, {}: running for {}", store.name, self.name, seconds(self.duration));
+            eprintln!("{}, {}: running for {:?}", store.name, self.name, self.duration);
             self.run(&store, &options.client, &mut report).context(store.name)?;
         }
-        report.notes.push(format!("{title}, for {}.", seconds(self.duration)));
-        if self.generator.is_some() {
-            let note = "The requests include those of `synod bench load`; the wait and the check of the writes do not.";
-            report.notes.push(note.to_owned());
-        }
-        report.add_verdict();
         Ok(report)
     }
 

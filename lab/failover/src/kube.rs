@@ -15,7 +15,7 @@ use synod_rig::{Cluster, Latency, Port, Process, http, interrupted, log_tail, wa
 
 use crate::cut;
 use crate::options::{Options, version};
-use crate::report::{Report, count, millis, seconds};
+use crate::report::{Report, count, millis};
 use crate::store::{all_endpoints, certificate};
 use crate::time::{now_us, sleep};
 use crate::waits::{Request, WARM_UP, Waits};
@@ -67,16 +67,11 @@ pub(crate) fn measure(Settings { cuts, kubernetes }: &Settings, options: &Option
             eprintln!("{}: {waits}, lease {lease}", target.label());
             let longest = millis(waits.longest_wait_ms);
             let cells = [store.name, target.role, &longest, &count(waits.failed_requests), lease];
-            report.add_row(&cells, &[json!(target), json!(waits), json!({"kept_lease": kept_lease})]);
+            let details = json!({"kept_lease": kept_lease, "kubernetes": version});
+            report.add_row(&cells, &[json!(target), json!(waits), details]);
             Ok(())
         })?;
     }
-    report.notes.push(format!(
-        "{version}: an API server with all endpoints, and a controller manager with the default leader election.\n\
-         Three writers and one reader call the API server every {} ms; each cut lasts {}.",
-        REQUEST_INTERVAL.as_millis(),
-        seconds(cuts.lasts)
-    ));
     Ok(report)
 }
 

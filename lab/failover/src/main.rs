@@ -50,25 +50,21 @@ struct Flags<Settings: Args> {
 }
 
 impl<Settings: Args> Flags<Settings> {
-    fn run(&self, section: &str, measure: fn(&Settings, &Options) -> Result<Report>) -> Result<()> {
-        // Checked first, so that a typing error does not cost a long run.
-        if let Some(page) = &self.options.into {
-            report::with_section(page, section, "")?;
-        }
+    fn run(&self, measure: fn(&Settings, &Options) -> Result<Report>) -> Result<()> {
         let setup = self.options.describe()?;
         let _supervisor = Supervisor::install()?;
-        measure(&self.settings, &self.options)?.publish(section, &setup, &self.options)
+        measure(&self.settings, &self.options)?.publish(&setup, self.options.json.as_deref())
     }
 }
 
 fn main() -> Result<()> {
     match Command::parse() {
-        Command::Table(flags) => flags.run("table", table::measure),
-        Command::Cut(flags) => flags.run("cut", cut::measure),
-        Command::Kube(flags) => flags.run("kube", kube::measure),
-        Command::Load(flags) => flags.run("load", elections::load),
-        Command::Delay(flags) => flags.run("delay", elections::delay),
-        Command::Busy(flags) => flags.run("busy", elections::busy),
+        Command::Table(flags) => flags.run(table::measure),
+        Command::Cut(flags) => flags.run(cut::measure),
+        Command::Kube(flags) => flags.run(kube::measure),
+        Command::Load(flags) => flags.run(elections::load),
+        Command::Delay(flags) => flags.run(elections::delay),
+        Command::Busy(flags) => flags.run(elections::busy),
         Command::Spin => loop {
             std::hint::black_box(());
         },

@@ -32,9 +32,6 @@ pub(crate) struct Options {
     /// Write all results to this file
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// Replace this command's section of a Markdown file
-    #[arg(long, value_name = "FILE")]
-    pub(crate) into: Option<PathBuf>,
     /// Further flags of Synod's members
     #[arg(last = true)]
     member_flags: Vec<String>,

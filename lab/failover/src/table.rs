@@ -1,7 +1,7 @@
 //! `table`: how long the followers' clients wait when the leader is killed, is paused, or has a hanging disk.
 
 use std::num::NonZeroU32;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -9,11 +9,10 @@ use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use serde_json::json;
-use synod_chart::{Axis, Chart, Color};
 use synod_rig::{Cluster, Member};
 
 use crate::options::Options;
-use crate::report::{self, Report, count, millis, seconds};
+use crate::report::{Report, count, millis};
 use crate::store::{Leader, Store};
 use crate::time::{now_us, positive_duration, sleep, timestamp};
 use crate::waits::WARM_UP;
@@ -36,9 +35,6 @@ pub(crate) struct Settings {
     /// The faults, separated by commas
     #[arg(long, default_value = "kill,pause,disk", value_delimiter = ',')]
     faults: Vec<Fault>,
-    /// Write an SVG chart to this file
-    #[arg(long, value_name = "FILE")]
-    chart: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, ValueEnum)]
@@ -135,26 +131,6 @@ pub(crate) fn measure(settings: &Settings, options: &Options) -> Result<Report> 
             report.add_violations(&format!("{store}, {}", fault.name()), &trial.outcome.violations);
         }
     }
-    report.notes.push(format!(
-        "The longest wait of any request in a trial; {} trials a row. A fault ends when all clients are served again, or after {}.",
-        settings.trials,
-        seconds(settings.lasts)
-    ));
-    let clusters: Vec<_> =
-        stores.iter().map(|store| format!("{} of {}", settings.clusters_of(store), store.name)).collect();
-    report.notes.push(format!("Clusters running at a time: {}.", clusters.join(", then ")));
-    report.add_verdict();
-
-    if let Some(file) = &settings.chart {
-        // A chart that cannot be written must not cost the results.
-        if let Err(error) = report::write(file, &chart(&all)) {
-            eprintln!("{error:#}");
-        }
-        if let Some(directory) = options.into.as_deref().and_then(Path::parent) {
-            let link = file.strip_prefix(directory).unwrap_or(file);
-            report.image = Some(format!("![The longest wait in each trial]({})", link.display()));
-        }
-    }
     Ok(report)
 }
 
@@ -229,31 +205,4 @@ impl Settings {
         member.await_ready()?;
         Ok(Trial { outcome, fault_at, terms: Leader::wait_for(cluster)?.term - leader.term })
     }
-}
-
-/// Every trial as a point on a logarithmic axis, with a row for each series.
-fn chart(all: &[Series]) -> String {
-    let worst_ms = all.iter().map(|series| series.worst_ms).fold(1000.0, f64::max);
-    let decades = worst_ms.log10().ceil() as i32;
-    let ticks = (0..=decades).map(|exponent| 10f64.powi(exponent)).map(|ms| (ms, millis(ms)));
-    let x_axis = Axis::log(1.0..10f64.powi(decades))
-        .ticks(ticks)
-        .title("one point for each trial; a line at the median");
-    let name = |series: &Series| {
-        format!("{}: {}, median {}", series.fault.title(), series.store, millis(series.median_ms))
-    };
-    let size = (780.0, 50.0 + 36.0 * all.len() as f64);
-    let y_axis = Axis::rows(all.iter().map(name));
-    let mut chart = Chart::new("The longest wait of a client when the leader fails", size, x_axis, y_axis);
-    for (row, series) in all.iter().enumerate() {
-        let top = row as f64;
-        let color = if series.store == "Synod" { Color::Teal } else { Color::Amber };
-        for (number, trial) in series.trials.iter().enumerate() {
-            // Multiples of the golden ratio spread equal waits evenly over the row.
-            let offset = (0.5 + number as f64 * std::f64::consts::GOLDEN_RATIO).fract();
-            chart.point(color, (trial.outcome.waits.longest_wait_ms, top + 0.2 + 0.6 * offset), "");
-        }
-        chart.line(Color::Gray, [(series.median_ms, top + 0.05), (series.median_ms, top + 0.95)]);
-    }
-    chart.document(&[])
 }

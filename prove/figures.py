@@ -1,0 +1,224 @@
+"""The tables and charts of docs/figures.md and the README, from the JSON of bench/measure, synod-failover and bench/build-times."""
+
+import math
+from dataclasses import dataclass
+from statistics import median
+from typing import Any
+
+from . import markup
+from .medians import figure, rounded
+from .records import Records, Table
+
+MIB = 1024 * 1024
+STORES = ("Synod", "etcd")
+
+
+@dataclass(frozen=True)
+class Metric:
+    """A field of the results of `synod bench kube`. Dividing it by `unit` gives the unit that the title names."""
+
+    title: str
+    field: str
+    unit: float = 1
+
+
+RATE = Metric("writes a second", "rate")
+P50 = Metric("median latency, ms", "latency_us.p50", 1e3)
+P99 = Metric("p99 latency, ms", "latency_us.p99", 1e3)
+P99_BESIDE_LIST = Metric("p99 beside a list, ms", "latency_during_list_us.p99", 1e3)
+CPU = Metric("CPU time per write, µs", "server_cpu_us_per_write")
+LIST = Metric("a full list, s", "list_us", 1e6)
+MEMORY = Metric("anonymous memory, MiB", "anonymous_bytes", MIB)
+MEMORY_RESTARTED = Metric("memory after a restart, MiB", "anonymous_bytes_restarted", MIB)
+DISK = Metric("on disk, MiB", "disk_bytes", MIB)
+WRITTEN = Metric("bytes written per byte", "written_per_byte")
+RESTART = Metric("restart, s", "restart_us", 1e6)
+UNSENT = Metric("writes that were due but never sent", "dropped")
+FAILED = Metric("writes that were sent and failed", "failed")
+LOST = Metric("lost watch events", "events_lost")
+
+# The columns of a table: the title, the load of bench/measure, and the store.
+Columns = list[tuple[str, str, str]]
+NODES = [
+    ("Synod, 32,500 nodes", "nodes-32500", "Synod"),
+    ("Synod, 130,000 nodes", "nodes-130000", "Synod"),
+    ("etcd, 6,500 nodes", "nodes-etcd-6500", "etcd"),
+    ("etcd, 13,000 nodes", "nodes-etcd-13000", "etcd"),
+]
+SIZES = [("0.3 GB", "size-0.3", "Synod"), ("3 GB", "size-3", "Synod"), ("30 GB", "size-30", "Synod")]
+# The rows of `synod bench compare`, and their titles.
+PEAK_ROWS = {
+    "put": "puts, 1,000 in flight",
+    "txn": "guarded transactions",
+    "get": "linearizable reads",
+    "get-serializable": "serializable reads",
+    "put, one client": "puts of one client",
+    "get, one client": "reads of one client",
+}
+FAULTS = {"kill": "is killed", "pause": "is paused", "disk": "has a hanging disk"}
+
+
+def ratio(ours: list[float], theirs: list[float]) -> str:
+    if not ours or not theirs or not median(theirs):
+        return "-"
+    return rounded(median(ours) / median(theirs))
+
+
+class Figures:
+    """Every figure takes its values from all recorded runs."""
+
+    def __init__(self, records: Records) -> None:
+        self.records = records
+
+    def runs(self, load: str, store: str) -> list[dict[str, Any]]:
+        """The results of one load. One run of a part may run the load several times."""
+        found = []
+        for runs in self.records.values():
+            for run in runs:
+                if load in run.data:
+                    found += run.data[load]["runs"].get(store.lower(), [])
+        return found
+
+    def values(self, load: str, store: str, metric: Metric) -> list[float]:
+        """A run may lack a value: a short run completes no list. Of a value for each member, the largest counts."""
+        values = []
+        for run in self.runs(load, store):
+            value: Any = run
+            for key in metric.field.split("."):
+                value = value and value.get(key)
+            if isinstance(value, list):
+                value = max(value, default=None)
+            if value is not None:
+                values.append(value / metric.unit)
+        return values
+
+    def cell(self, load: str, store: str, metric: Metric) -> str:
+        values = self.values(load, store, metric)
+        runs = len(self.runs(load, store))
+        if 0 < len(values) < runs:
+            # The slowest lists are those that did not finish, so the figure alone would flatter.
+            return f"{figure(values)}, in {len(values)} of {runs} runs"
+        return figure(values)
+
+    def failover(self, fault: str, store: str, field: str) -> list[float]:
+        """A field of the trials of one fault in one store, for each run."""
+        values = []
+        for run in self.records.get("failover-table", []):
+            for series in run.data.get("results", []):
+                if series["fault"] == fault and series["store"] == store:
+                    values.append(series[field])
+        return values
+
+    def side_by_side(self, columns: Columns, metrics: list[Metric]) -> Table:
+        rows = [["", *(title for title, _, _ in columns)]]
+        for metric in metrics:
+            rows.append([metric.title, *(self.cell(load, store, metric) for _, load, store in columns)])
+        rows.append(["runs", *(str(len(self.runs(load, store))) for _, load, store in columns)])
+        return rows
+
+    def beside_etcd(self, load: str, metrics: list[Metric]) -> Table:
+        """Both stores under a load, and under its variant with values that do not compress."""
+        columns = [(store, load, store) for store in STORES]
+        columns += [(f"{store}, `--random`", f"{load}-random", store) for store in STORES]
+        rows = self.side_by_side(columns, metrics)
+        ratios = [ratio(self.values(load, "Synod", metric), self.values(load, "etcd", metric)) for metric in metrics]
+        for row, cell in zip(rows, ["ratio", *ratios, ""], strict=True):
+            row.insert(3, cell)
+        return rows
+
+    def peak_rates(self, name: str, store: str) -> list[float]:
+        """The rate of every turn of every run."""
+        return [rate for run in self.runs("peak", store) for rate in run[f"{name}: rate"]]
+
+    def peak_table(self) -> Table:
+        rates = {title: [self.peak_rates(name, store) for store in STORES] for name, title in PEAK_ROWS.items()}
+        rates["puts from h2load"] = [self.values("h2load", store, RATE) for store in STORES]
+        rows = [["requests a second", *STORES, "ratio", "runs"]]
+        for title, (ours, theirs) in rates.items():
+            rows.append([title, figure(ours), figure(theirs), ratio(ours, theirs), str(len(ours))])
+        return rows
+
+    def failover_table(self) -> Table:
+        rows = [["the leader", "store", "median trial, ms", "worst trial, ms", "failed requests", "runs"]]
+        for fault, title in FAULTS.items():
+            for store in STORES:
+                fields = [self.failover(fault, store, field) for field in ("median_ms", "worst_ms", "failed_requests")]
+                rows.append([title, store, *map(figure, fields), str(len(fields[0]))])
+        return rows
+
+    def wait(self, fault: str, store: str) -> str:
+        worst = sorted(self.failover(fault, store, "worst_ms"))[-1:]
+        return f"{figure(self.failover(fault, store, 'median_ms'))} ms, at worst {figure(worst)} ms"
+
+    def comparison(self) -> Table:
+        """The README's table."""
+        return [
+            ["median (range) of all runs", *STORES],
+            ["Kubernetes with 5,000 nodes: p99 latency of writes, ms", *(self.cell("kube", store, P99) for store in STORES)],
+            ["Kubernetes with 5,000 nodes: CPU time per write, µs", *(self.cell("kube", store, CPU) for store in STORES)],
+            ["small puts per second, from h2load", *(self.cell("h2load", store, RATE) for store in STORES)],
+            ["a client's longest wait when the leader is killed", *(self.wait("kill", store) for store in STORES)],
+            ["a client's longest wait when the leader is paused", *(self.wait("pause", store) for store in STORES)],
+        ]
+
+    def build_minutes(self, step: str) -> str:
+        runs = self.records.get("build-times", [])
+        return figure([math.ceil(run.data[step] / 60) for run in runs if step in run.data])
+
+    def tables(self) -> dict[str, Table]:
+        """The generated tables, by the name in their markers."""
+        return {
+            "kube": self.beside_etcd("kube", [P50, P99, CPU, LIST, MEMORY, WRITTEN, UNSENT, FAILED]),
+            "nodes": self.side_by_side(NODES, [RATE, P50, P99, UNSENT, FAILED, LOST, MEMORY]),
+            "peak": self.peak_table(),
+            "2gb": self.beside_etcd("2gb", [MEMORY, MEMORY_RESTARTED, DISK, WRITTEN, RESTART, P99, UNSENT, FAILED]),
+            "sizes": self.side_by_side(SIZES, [MEMORY, MEMORY_RESTARTED, DISK, RESTART, LIST, P99_BESIDE_LIST, UNSENT, FAILED]),
+            "failover": self.failover_table(),
+            "comparison": self.comparison(),
+        }
+
+    def phrases(self) -> dict[str, str]:
+        """The generated figures within sentences of the README, by the name in their markers."""
+        return {
+            "memory": f"{self.cell('size-30', 'Synod', MEMORY_RESTARTED)} MiB",
+            "build-minutes": self.build_minutes("release"),
+            "test-minutes": self.build_minutes("test"),
+        }
+
+    def results(self) -> dict[str, str]:
+        """The results in words for the index, by part. They come from the same values as the tables."""
+        return {
+            "bench-kube": f"p99 latency of writes: {self.both('kube', P99, 'ms')}. CPU time per write: {self.both('kube', CPU, 'µs')}",
+            "bench-32500": f"p99 latency of writes: {self.cell('nodes-32500', 'Synod', P99)} ms",
+            "bench-nodes": f"With 130,000 nodes Synod fell behind: {self.cell('nodes-130000', 'Synod', UNSENT)} writes were never sent. "
+            f"With 13,000 nodes, {self.cell('nodes-etcd-13000', 'etcd', UNSENT)} writes to etcd were never sent",
+            "bench-2gb": f"Memory: {self.both('2gb', MEMORY, 'MiB')}. Restart: {self.both('2gb', RESTART, 's')}",
+            "bench-sizes": f"With 30 GB a restart takes {self.cell('size-30', 'Synod', RESTART)} s, "
+            f"and the member then has {self.phrases()['memory']} of memory",
+            "bench-peak": f"Puts from h2load: {self.both('h2load', RATE, 'a second')}",
+            "failover-table": f"When the leader is killed, Synod's clients wait {self.wait('kill', 'Synod')}; "
+            f"etcd's clients wait {self.wait('kill', 'etcd')}",
+        }
+
+    def both(self, load: str, metric: Metric, unit: str) -> str:
+        return ", ".join(f"{store} {self.cell(load, store, metric)} {unit}" for store in STORES)
+
+    def charts(self) -> dict[str, str]:
+        """The SVG of each chart, by its path."""
+
+        def medians(values: list[list[float]]) -> dict[str, float]:
+            return {store: median(own) for store, own in zip(STORES, values, strict=True) if own}
+
+        def bars(load: str, metrics: list[Metric]) -> dict[str, dict[str, float]]:
+            return {metric.title: medians([self.values(load, store, metric) for store in STORES]) for metric in metrics}
+
+        waits = {}
+        for fault, title in FAULTS.items():
+            waits[f"the leader {title}"] = medians([self.failover(fault, store, "median_ms") for store in STORES])
+        kube = bars("kube", [P50, P99, CPU, LIST])
+        size = bars("2gb", [MEMORY_RESTARTED, WRITTEN, P99])
+        return {
+            "docs/evidence/figures/kube.svg": markup.bar_chart("5,000 nodes on three members", kube),
+            "docs/evidence/figures/2gb.svg": markup.bar_chart("2 GB of pods on one member", size),
+            "docs/evidence/failover.svg": markup.bar_chart("A client's longest wait in the median trial, ms", waits),
+        }
