@@ -75,6 +75,11 @@ pub trait Family: Sized + 'static {
         Self::LEVEL
     }
 
+    /// Whether a linearizable read that is served, and not refused, sees every command that was applied before it.
+    fn serves_only_linearizable_reads(options: &<Self::Protocol as Protocol>::Options) -> bool {
+        Self::level(options) == Consistency::Linearizable
+    }
+
     /// Whether applied commands are final.
     fn finality(_options: &<Self::Protocol as Protocol>::Options) -> Finality {
         Finality::Certain

@@ -59,6 +59,11 @@ impl Family for Simulated<PrimaryBackup> {
         }
     }
 
+    /// After a failover that may have lost writes, reads are refused unless the operator accepts the loss.
+    fn serves_only_linearizable_reads(options: &Options) -> bool {
+        options.replication == Replication::Sync || options.after_loss == AfterLoss::Refuse
+    }
+
     fn finality(options: &Options) -> Finality {
         match options.replication {
             Replication::Sync => Finality::Certain,

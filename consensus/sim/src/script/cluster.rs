@@ -5,12 +5,13 @@ use std::fmt::Write as _;
 
 use bytes::{Bytes, BytesMut};
 use synod_core::{
-    CommandId, Config, Frozen, Index, Lsn, Members, NodeId, Order, Protocol, ReadId, Recovered, Refusal,
+    CommandId, Config, Frozen, Index, Lsn, Members, NodeId, Protocol, ReadId, Recovered, Refusal,
     SnapshotRef, Time,
 };
 use synod_replica::{CompactionPolicy, Io, Limits, Packet, Piece, Replica, TransferLimits, World};
 
 use super::lies::Liars;
+use super::oracle::{AGREEMENT, FlushOutputs, Oracle, Violation};
 use crate::packet::show_packet;
 use crate::tally::Tally;
 
@@ -46,6 +47,8 @@ pub struct Cluster<P: Protocol> {
     pub inputs: u64,
     /// After so many, loops in scripts end with an error.
     pub inputs_max: u64,
+    /// Checks the safety properties. Only the cluster of a [`Runner`](super::Runner) has an oracle.
+    pub(super) oracle: Option<Oracle<P>>,
 }
 
 /// A replica with its disk.
@@ -143,6 +146,7 @@ impl<P: Protocol> Cluster<P> {
             sent: 0,
             inputs: 0,
             inputs_max: u64::MAX,
+            oracle: None,
         }
     }
 
@@ -172,6 +176,9 @@ impl<P: Protocol> Cluster<P> {
         let mut replica = replica.expect("a scripted disk gives back the snapshots that it was given");
         replica.open_at_once();
         node.replica = Some(replica);
+        if let Some(oracle) = &mut self.oracle {
+            oracle.started(id);
+        }
         self.flush(id);
     }
 
@@ -196,8 +203,12 @@ impl<P: Protocol> Cluster<P> {
                 effects: &mut self.effects,
                 liars: &mut self.liars,
                 sent: &mut self.sent,
+                outputs: FlushOutputs::default(),
             };
             replica.flush(self.now, &mut world).expect("a scripted snapshot can be restored");
+            if let Some(oracle) = &mut self.oracle {
+                oracle.observe(replica, &world.outputs);
+            }
             if replica.deadline() != Some(Time::ZERO) {
                 break;
             }
@@ -220,16 +231,30 @@ impl<P: Protocol> Cluster<P> {
 
     /// Completes all pending writes; returns whether there were any.
     pub fn sync(&mut self, id: NodeId) -> bool {
+        self.complete_writes(id, |_| true)
+    }
+
+    /// Completes the pending writes of snapshot files, but not those of the log. A server writes the two independently.
+    pub(super) fn sync_snapshots(&mut self, id: NodeId) {
+        self.complete_writes(id, |write| matches!(write, DiskWrite::Save(_) | DiskWrite::Stage(_)));
+    }
+
+    /// Completes the selected pending writes in their order; returns whether there were any.
+    fn complete_writes(&mut self, id: NodeId, is_selected: fn(&DiskWrite<P>) -> bool) -> bool {
         let now = self.now;
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.replica.is_some() && !node.paused) else {
             return false;
         };
-        if node.disk.stuck || node.disk.writes.is_empty() {
+        if node.disk.stuck || !node.disk.writes.iter().any(is_selected) {
             return false;
         }
         let Some(replica) = &mut node.replica else { return false };
         let (mut durable, mut checkpoint) = (None, None);
         for write in std::mem::take(&mut node.disk.writes) {
+            if !is_selected(&write) {
+                node.disk.writes.push_back(write);
+                continue;
+            }
             match write {
                 DiskWrite::Records(records, upto) => {
                     node.disk.records.extend(records);
@@ -245,7 +270,7 @@ impl<P: Protocol> Cluster<P> {
                     let _ = writeln!(self.effects, "{id:?} saved {snapshot:?}");
                     replica.saved(now, snapshot);
                 }
-                DiskWrite::Stage(piece) => stage(&mut node.disk.staging, piece, replica, now),
+                DiskWrite::Stage(piece) => stage(&mut node.disk, piece, replica, now),
             }
         }
         if let Some(upto) = durable {
@@ -283,12 +308,31 @@ impl<P: Protocol> Cluster<P> {
         }
     }
 
-    /// The first two replicas that disagree, with the difference.
-    pub fn disagreement(&self, order: Order) -> Option<String> {
-        let mut by_index: BTreeMap<(Index, usize), (NodeId, CommandId, Bytes)> = BTreeMap::new();
-        if order == Order::Causal {
-            return None;
+    /// Notes that a replica lies or has lost its disk, which the protocol may not tolerate.
+    pub(super) fn mark_faulty(&mut self, id: NodeId) {
+        if let Some(oracle) = &mut self.oracle {
+            oracle.mark_faulty(id);
         }
+    }
+
+    /// Checks the safety properties after a command of the script.
+    pub(super) fn check(&mut self) -> Result<(), Violation> {
+        let Some(oracle) = &mut self.oracle else { return Ok(()) };
+        let running: Vec<&Replica<P, Tally>> =
+            self.nodes.values().filter_map(|node| node.replica.as_ref()).collect();
+        oracle.check(&running)?;
+        // With too many faults nothing is guaranteed, but a script should still show where they split the cluster.
+        if oracle.is_agreement_void()
+            && let Some(evidence) = self.disagreement()
+        {
+            return Err(Violation { property: AGREEMENT, evidence });
+        }
+        Ok(())
+    }
+
+    /// The first two running replicas that hold different commands at one position, with the difference.
+    fn disagreement(&self) -> Option<String> {
+        let mut by_index: BTreeMap<(Index, usize), (NodeId, CommandId, Bytes)> = BTreeMap::new();
         for (id, node) in &self.nodes {
             let Some(replica) = &node.replica else { continue };
             let mut previous = Index::ZERO;
@@ -310,7 +354,8 @@ impl<P: Protocol> Cluster<P> {
 }
 
 /// Writes a piece of a peer's snapshot, and returns the received length.
-fn stage<P: Protocol>(staging: &mut BytesMut, piece: Piece, replica: &mut Replica<P, Tally>, now: Time) {
+fn stage<P: Protocol>(disk: &mut Disk<P>, piece: Piece, replica: &mut Replica<P, Tally>, now: Time) {
+    let staging = &mut disk.staging;
     let Piece { from, transfer, at, offset, data, sum, .. } = piece;
     if offset == 0 {
         staging.clear();
@@ -320,6 +365,10 @@ fn stage<P: Protocol>(staging: &mut BytesMut, piece: Piece, replica: &mut Replic
         None => replica.staged(from, transfer, offset + data.len() as u64),
         Some(sum) if crc32c::crc32c(staging) == sum => {
             let snapshot = SnapshotRef::in_memory(at, staging.split().freeze());
+            // Snapshot files are named after their position, so this one replaces an earlier one at that position.
+            if disk.snapshot.as_ref().is_some_and(|base| base.at == at) {
+                disk.snapshot = Some(snapshot.clone());
+            }
             replica.installed(now, from, transfer, snapshot);
         }
         Some(_) => replica.stage_failed(from, transfer),
@@ -334,6 +383,7 @@ struct ScriptWorld<'a, P: Protocol> {
     effects: &'a mut String,
     liars: &'a mut Liars<P::Message>,
     sent: &'a mut u64,
+    outputs: FlushOutputs,
 }
 
 impl<P: Protocol> ScriptWorld<'_, P> {
@@ -395,6 +445,7 @@ impl<P: Protocol> World<P, Tally> for ScriptWorld<'_, P> {
 
     fn readable(&mut self, read: ReadId) {
         self.says(format_args!("serves read {read}"));
+        self.outputs.served_reads.push(read);
     }
 
     fn unreadable(&mut self, read: ReadId, reason: Refusal) {
@@ -407,6 +458,7 @@ impl<P: Protocol> World<P, Tally> for ScriptWorld<'_, P> {
 
     fn members(&mut self, at: Index, members: &Members) {
         self.says(format_args!("members at {at:?}: {}", show_members(members)));
+        self.outputs.configurations.insert(at, members.clone());
     }
 }
 

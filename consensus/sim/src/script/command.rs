@@ -7,13 +7,18 @@ use bytes::Bytes;
 use synod_core::{Change, Command, Described, Hint, Index, Members, NodeId, Order, Protocol, Status, Time};
 
 use super::cluster::{Cluster, show_members};
+use super::guarantees::Guarantees;
 use super::lies::Falsifier;
 use super::line::{CommandLine, ScriptError, parse_node};
+use super::oracle::{Oracle, check_convergence};
 use super::packets::{deliver_due, sync_all};
-use crate::family::{Family, Finality};
+use crate::family::Family;
 
 /// Sets a protocol's option by name; returns false if there is no such option.
 pub type OptionParser<P> = fn(&mut <P as Protocol>::Options, &str, &str) -> bool;
+
+/// Returns a protocol's guarantees for these options and this number of voters.
+type GuaranteesOf<P> = fn(&<P as Protocol>::Options, usize) -> Guarantees<P>;
 
 /// A running script, with its cluster once that was started.
 pub struct Runner<P: Protocol> {
@@ -21,7 +26,8 @@ pub struct Runner<P: Protocol> {
     order: Order,
     options: OptionParser<P>,
     bend: Option<Falsifier<P::Message>>,
-    finality: fn(&P::Options) -> Finality,
+    /// `None` if only the order of the protocol is known.
+    guarantees: Option<GuaranteesOf<P>>,
     conflict_of: fn(&P::Options) -> Option<String>,
     inputs_max: u64,
     hash: u64,
@@ -37,13 +43,12 @@ const SETTLE_ROUNDS_MAX: usize = 10_000;
 impl<P: Protocol> Runner<P> {
     /// Creates a runner without a cluster: the script's first command starts it.
     pub fn new(order: Order, options: OptionParser<P>) -> Self {
-        let finality = |_: &P::Options| Finality::Certain;
         Runner {
             cluster: None,
             order,
             options,
             bend: None,
-            finality,
+            guarantees: None,
             conflict_of: |_| None,
             inputs_max: u64::MAX,
             hash: FNV_OFFSET,
@@ -56,8 +61,9 @@ impl<P: Protocol> Runner<P> {
     where
         P: Described,
     {
+        let guarantees: GuaranteesOf<P> = Guarantees::<P>::of_family::<F>;
         let runner = Runner {
-            finality: F::finality,
+            guarantees: Some(guarantees),
             conflict_of: P::conflict_of,
             ..Runner::new(F::SCRIPTS, P::set_option)
         };
@@ -89,7 +95,8 @@ impl<P: Protocol> Runner<P> {
     /// Executes one line and appends its effects.
     ///
     /// # Errors
-    /// [`ScriptError`] with line and column if the line is malformed or refers to something that does not exist.
+    /// [`ScriptError`] with line and column if the line is malformed or refers to something that does not exist,
+    /// or if the run violates a property. The effects that led to a violation are appended too.
     pub fn line(&mut self, number: usize, text: &str, effects: &mut String) -> Result<(), ScriptError> {
         let (quiet, rest) = match text.strip_prefix("quietly ") {
             Some(rest) => (true, rest),
@@ -111,18 +118,13 @@ impl<P: Protocol> Runner<P> {
             line.run(cluster)?;
         }
         let Some(cluster) = &mut self.cluster else { return Ok(()) };
-        // Replicas whose deliveries may be rolled back differ for a while.
-        let is_final = (self.finality)(&cluster.options) == Finality::Certain;
-        if let Some(disagreement) = cluster.disagreement(self.order).filter(|_| is_final) {
-            return Err(line.wrong(0, &format!("agreement is violated: {disagreement}")));
-        }
         let happened = std::mem::take(&mut cluster.effects);
         let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
         self.hash = happened.bytes().fold(self.hash, mix);
         if !quiet {
             effects.push_str(&happened);
         }
-        Ok(())
+        cluster.check().map_err(|violation| line.wrong(0, &violation.to_string()))
     }
 }
 
@@ -155,7 +157,12 @@ impl CommandLine<'_> {
             return Err(self.wrong(0, &cause));
         }
         let everybody: Vec<NodeId> = members.all().collect();
+        let guarantees = match runner.guarantees {
+            Some(guarantees_of) => guarantees_of(&options, members.voters.len()),
+            None => Guarantees::of_order(runner.order),
+        };
         let mut cluster = Cluster::new(options, members, seed, snapshot_every);
+        cluster.oracle = Some(Oracle::new(guarantees));
         cluster.transfer = transfer;
         for id in everybody {
             cluster.start(id);
@@ -170,6 +177,9 @@ impl CommandLine<'_> {
             "read" => {
                 let id = self.node(1, cluster)?;
                 let read = cluster.read_id(id).ok_or_else(|| self.wrong(1, "there is no such node"))?;
+                if let Some(oracle) = &mut cluster.oracle {
+                    oracle.read_requested(id, read);
+                }
                 cluster.with(id, |replica, _| replica.read(read));
             }
             "tick" => {
@@ -189,6 +199,8 @@ impl CommandLine<'_> {
                     cluster.sync(id);
                 }
             }
+            "sync-snapshots" => cluster.sync_snapshots(self.node(1, cluster)?),
+            "converged" => self.converged(cluster)?,
             "stick" | "unstick" => {
                 let id = self.node(1, cluster)?;
                 if let Some(node) = cluster.nodes.get_mut(&id) {
@@ -207,6 +219,7 @@ impl CommandLine<'_> {
                 }
                 if self.words[0].1 == "liar" {
                     cluster.liars.nodes.insert(id);
+                    cluster.mark_faulty(id);
                 } else {
                     cluster.liars.nodes.remove(&id);
                 }
@@ -226,6 +239,7 @@ impl CommandLine<'_> {
             "wipe" => {
                 let id = self.node(1, cluster)?;
                 cluster.crash(id);
+                cluster.mark_faulty(id);
                 if let Some(node) = cluster.nodes.get_mut(&id) {
                     node.disk = super::cluster::Disk::default();
                 }
@@ -304,6 +318,13 @@ impl CommandLine<'_> {
             refused = commands.into_iter().find_map(|command| replica.submit(command).err());
         });
         refused.map_or(Ok(()), |reason| Err(self.wrong(1, &format!("the replica takes no more: {reason:?}"))))
+    }
+
+    /// Fails unless the named replicas that are running have applied the same commands.
+    fn converged<P: Protocol>(&self, cluster: &Cluster<P>) -> Result<(), ScriptError> {
+        let ids = self.nodes(1, cluster)?;
+        let running: Vec<_> = ids.iter().filter_map(|id| cluster.nodes[id].replica.as_ref()).collect();
+        check_convergence(&running).map_err(|violation| self.wrong(0, &violation.to_string()))
     }
 
     fn settle<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use synod_core::{NodeId, Protocol};
 
 use super::cluster::Cluster;
+use super::oracle::PROPERTIES;
 
 /// An error in a script, with its place.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -16,6 +17,15 @@ pub struct ScriptError {
     pub column: usize,
     /// What was found, and what is allowed.
     pub problem: String,
+}
+
+impl ScriptError {
+    /// The property that the run has violated; `None` if the script itself is wrong.
+    #[must_use]
+    pub fn violated_property(&self) -> Option<&'static str> {
+        let (name, _) = self.problem.split_once(" is violated: ")?;
+        PROPERTIES.into_iter().find(|property| *property == name)
+    }
 }
 
 /// A command line, split into words with their columns.

@@ -28,6 +28,7 @@
 //! | `delay [FROM -> TO] [KIND] [#N] [max=N] DURATION` | before that much time has passed, only `#N` reaches them |
 //! | `flights` | shows the packets in flight |
 //! | `sync NODE ... / sync all` | the disk completes all writes so far, snapshots too |
+//! | `sync-snapshots NODE` | the disk completes the writes of snapshot files, but not those of the log |
 //! | `stick NODE`, `unstick NODE` | the disk stops completing writes, or continues (sync and settle skip it) |
 //! | `settle` | repeats sync all and deliver until no packet is in flight |
 //! | `run DURATION` | time passes from deadline to deadline, settling at each |
@@ -41,16 +42,42 @@
 //! | `pace NODE DURATION` | hints to the node that the disks take so long, at most an hour |
 //! | `transfer NODE TO`, `reconfigure NODE add-learner=X add-voter=Y remove=Z` | asks the node for a transfer of leadership or a configuration change |
 //! | `status [NODE ...]`, `log NODE`, `state [NODE ...]` | shows roles and positions, durable records, applied commands |
+//! | `converged [NODE ...]` | fails unless these replicas, if they are running, have applied the same commands |
 //! | `quietly COMMAND` | the same, without showing the effects |
 //!
-//! Agreement is checked after every command: no two replicas may have applied different commands at one
-//! position (for protocols that promise a total order).
+//! # Properties
+//!
+//! An oracle watches the run. A command that violates a property fails with the error `PROPERTY is violated: WHAT
+//! HAPPENED`, which [`ScriptError::violated_property`] recognizes. A property is checked only if the protocol
+//! guarantees it with the script's options.
+//!
+//! | property | meaning | checked for |
+//! |---|---|---|
+//! | agreement | all replicas apply the same commands, no-op or configuration at a position, also after crashes | a total order of final decisions |
+//! | linearizable reads | a served read sees every command that any replica had applied before the read was requested | the same, and asynchronous primary-backup with `after_loss=refuse` |
+//! | integrity | no replica applies a command twice | all protocols |
+//! | election safety | a term has at most one leader | protocols with a leader |
+//! | fencing | a primary decides nothing after its successor has taken over | asynchronous primary-backup |
+//! | durability | a replica never loses a command that it has applied | causal broadcast |
+//! | a replica's invariant | [`Family::examine`](crate::family::Family::examine): the best chain is valid and has the most work | proof of work |
+//! | convergence | the replicas have applied the same commands | the command `converged` |
+//!
+//! With a total order, a restarted replica may have to learn decisions again. A lost decision therefore shows as a
+//! violation of agreement when its position is reused, or as a stale read.
+//!
+//! [`Runner::of`] checks all properties. [`Runner::new`] knows only the protocol's order, and checks the first three.
+//!
+//! A replica that was ever named by `liar` or `wipe` is faulty, and the oracle ignores it. If more replicas are faulty
+//! than the protocol tolerates (for Raft, even one), nothing is guaranteed. The script then fails only if two running
+//! replicas hold different commands at one position.
 
 mod cluster;
 mod command;
 mod file;
+mod guarantees;
 mod lies;
 mod line;
+mod oracle;
 mod packets;
 
 pub use cluster::{Cluster, Flight};
