@@ -21,7 +21,7 @@ pub struct CommandId {
 }
 
 /// One request to the replicated state machine. Protocols treat the payload as opaque bytes.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Command {
     /// Identifies the command, and the client that waits for the reply.
     pub id: CommandId,

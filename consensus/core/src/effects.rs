@@ -7,7 +7,7 @@ use crate::stamp::Stamp;
 use crate::types::{Index, Lsn, NodeId, ReadId};
 
 /// An outgoing message.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Outbound<M> {
     /// The receiver; never the sender itself.
     pub to: NodeId,

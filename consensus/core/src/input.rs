@@ -75,7 +75,7 @@ pub enum Hint {
 }
 
 /// How long a step of the protocol takes that needs a quorum's disks; zero on a healthy cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Pace {
     /// For the fastest quorum.
     pub quorum: Duration,

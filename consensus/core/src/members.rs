@@ -14,7 +14,7 @@ use crate::wire::{Reader, Wire, WireError};
 ///
 /// Invariants: no node is voter and learner at once; `learners_next` is a subset of `outgoing` (voters that
 /// become learners when the joint configuration is left); a simple configuration has both sets empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Members {
     /// The voters; while joint, the incoming ones.
     pub voters: BTreeSet<NodeId>,

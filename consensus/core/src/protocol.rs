@@ -133,6 +133,7 @@ pub trait Protocol: Sized {
 ///
 /// There is one lane for each kind, so that many inputs merge before anything is sent, and draining a lane keeps its
 /// allocation.
+#[derive(Clone)]
 pub struct Output<P: Protocol> {
     /// Records to append to the log, in order; the last one is number [`Output::written`].
     pub records: Vec<P::Record>,
@@ -313,7 +314,7 @@ impl<P: Protocol> Output<P> {
 }
 
 /// The entries that peers need after a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Retention {
     /// Entries after this position are needed.
     pub after: Index,

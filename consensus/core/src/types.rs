@@ -1,6 +1,7 @@
 //! Newtypes for IDs, positions and times, so that they are not mistaken for one another.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ pub struct Index(pub u64);
 /// A log sequence number: counts the records that a replica has written since it was opened. The first is 1.
 ///
 /// The log is written in order, so a single number tells which records are durable.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Lsn(pub u64);
 
 /// Identifies a waiting read of this replica. The caller chooses it, and does not reuse it while the read
@@ -28,7 +29,7 @@ pub struct ReadId(pub u64);
 /// A time on this replica's monotonic clock: nanoseconds since an arbitrary origin.
 ///
 /// Only differences have a meaning, and only on one replica within one incarnation.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Time(pub u64);
 
 impl Index {
@@ -67,6 +68,22 @@ impl Time {
     #[must_use]
     pub fn since(self, earlier: Time) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
+    }
+}
+
+// Times and log sequence numbers only grow, and only their differences matter. A hasher that looks for equivalent
+// replicas (`lab/search`) must recognize them among the other numbers, so each is hashed as an integer type that no
+// other field of a protocol has.
+
+impl Hash for Time {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        hasher.write_i64(self.0.cast_signed());
+    }
+}
+
+impl Hash for Lsn {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        hasher.write_i128(i128::from(self.0));
     }
 }
 

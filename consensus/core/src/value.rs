@@ -9,7 +9,7 @@ use crate::{Batch, Delivery, Index, Members, batch_bytes, wire_enum};
 const MEMBERS_BYTES: usize = 256;
 
 /// The content of a log entry or a slot.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Value {
     /// Commands; empty for an entry that changes nothing.
     Batch(Batch),

@@ -28,7 +28,7 @@ impl<'a, P: Protocol> Start<'a, P> {
 }
 
 /// An incarnation of a replica: messages that are numbered within it cannot be confused with earlier ones.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Hash)]
 pub(crate) struct Life {
     pub(crate) number: u64,
     /// The record with the number.

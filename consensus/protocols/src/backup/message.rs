@@ -21,7 +21,7 @@ epoch! {
 log_entries!(view: ViewNumber);
 
 /// The replication mode: when a write is decided.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum Replication {
     /// Once it is durable at every member of the view.
     #[default]
@@ -34,7 +34,7 @@ pub enum Replication {
 ///
 /// Invariants, except for view 0, which has no primary: the primary and the backups are voters, and the primary
 /// is no backup. Every replica in a view has every write that was decided in earlier views.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct View {
     /// Its number.
     pub number: ViewNumber,

@@ -8,6 +8,7 @@ use synod_core::{Index, Members};
 /// Configurations, each with the position from which it is in force.
 ///
 /// Invariant: never empty, ascending, and the first one is in force at the base of the log.
+#[derive(Clone, Hash)]
 pub(crate) struct Configurations(VecDeque<(Index, Arc<Members>)>);
 
 impl Configurations {

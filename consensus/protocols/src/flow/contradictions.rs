@@ -3,7 +3,7 @@
 use synod_core::{Index, NodeId, Output, Protocol};
 
 /// The last leader that was reported: it repeats its messages.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Contradictions(Option<NodeId>);
 
 impl Contradictions {

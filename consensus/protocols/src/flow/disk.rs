@@ -8,7 +8,7 @@ use synod_core::{Index, Lsn, Time};
 /// Maps the durable records of one replica to log indices.
 ///
 /// Invariant: both halves of `waiting` ascend from front to back, and no index in it lies beyond the log.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Disk {
     written: Lsn,
     durable: Lsn,

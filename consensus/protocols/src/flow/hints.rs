@@ -15,7 +15,7 @@ use super::{LeaderBased, Rule};
 pub(super) const GRACE_ELECTIONS: u32 = 2;
 
 /// The suspicions of one replica.
-#[derive(Default)]
+#[derive(Clone, Default, Hash)]
 pub(crate) struct Suspicions {
     unreachable: BTreeSet<NodeId>,
     /// The lost leader, and its term.

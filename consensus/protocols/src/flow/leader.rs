@@ -204,6 +204,7 @@ pub(crate) trait LeaderBased: Compacting {
 pub(crate) type LeaderParts<'a, P, E> = (&'a mut Leadership<P>, &'a mut Snapshots<E>);
 
 /// The pending requests of a replica's clients.
+#[derive(Clone, Hash)]
 pub(crate) struct Clients<T, L> {
     pub(crate) proposals: Proposals<T>,
     pub(crate) reads: Reads<L>,

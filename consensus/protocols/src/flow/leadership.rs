@@ -7,6 +7,7 @@ use std::ops::DerefMut;
 use synod_core::{Index, NodeId, Time};
 
 /// The state of a leader. `P` is the replication state of one peer.
+#[derive(Clone, Hash)]
 pub(crate) struct Leadership<P> {
     /// All other members, including learners.
     pub(crate) peers: BTreeMap<NodeId, P>,
@@ -23,6 +24,7 @@ pub(crate) struct Leadership<P> {
 }
 
 /// A transfer of leadership in progress.
+#[derive(Clone, Hash)]
 pub(crate) struct Transfer {
     /// The receiver; `None` for any that is able to lead.
     pub(crate) to: Option<NodeId>,
@@ -56,6 +58,7 @@ pub(crate) trait Peer: DerefMut<Target = Contact> {
 }
 
 /// What a leader knows of one peer, in its own term.
+#[derive(Clone, Hash)]
 pub(crate) struct Contact {
     /// The peer durably has everything up to here (Raft's match index).
     pub(crate) matched: Index,
@@ -69,6 +72,7 @@ pub(crate) struct Contact {
 }
 
 /// What a peer's messages show: that it is alive, and follows this leader.
+#[derive(Clone, Hash)]
 pub(crate) struct Presence {
     /// The time of its last message; initially the beginning of the term.
     pub(crate) heard: Time,

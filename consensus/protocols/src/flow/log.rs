@@ -39,6 +39,7 @@ pub(crate) trait LogPosition: Copy + Debug {
 
 type Term<E> = <<E as LogEntry>::Position as LogPosition>::Term;
 
+#[derive(Clone, Hash)]
 struct StoredEntry<E> {
     entry: E,
     bytes: usize,
@@ -47,6 +48,7 @@ struct StoredEntry<E> {
 /// Entries at `base.index + 1 ..= last().index`, without gaps.
 ///
 /// Invariant: terms never decrease along the log, because a leader appends after what it has.
+#[derive(Clone, Hash)]
 pub(crate) struct Log<E: LogEntry> {
     base: E::Position,
     entries: VecDeque<StoredEntry<E>>,
@@ -288,7 +290,7 @@ macro_rules! log_entries {
     ($term:ident: $type:ident) => {
         /// A position in the log. Index and epoch identify an entry and all before it, because an epoch has one
         /// leader.
-        #[derive(Clone, Copy, PartialEq, Eq, Default)]
+        #[derive(Clone, Copy, PartialEq, Eq, Default, Hash)]
         pub struct Position {
             /// The index.
             pub index: Index,
@@ -303,7 +305,7 @@ macro_rules! log_entries {
         }
 
         /// A log entry; its position gives its index.
-        #[derive(Clone, PartialEq, Eq)]
+        #[derive(Clone, PartialEq, Eq, Hash)]
         pub struct Entry {
             /// The epoch of the leader that created it.
             pub $term: $type,

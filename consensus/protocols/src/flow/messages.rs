@@ -17,7 +17,7 @@ macro_rules! messages {
         $(, reads of $of_reads:ident)?
     ) => {
         $(#[$about])*
-        #[derive(Clone, Debug, PartialEq, Eq)]
+        #[derive(Clone, Debug, PartialEq, Eq, Hash)]
         pub enum Message {
             $(
                 $(#[$meaning])*

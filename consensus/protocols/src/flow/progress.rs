@@ -7,7 +7,7 @@ use synod_core::{Index, Time};
 use super::leadership::{Contact, Peer, extends};
 
 /// The replication mode of a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Flow {
     /// The matching position is unknown: one append at a time, until one is answered.
     Probe,
@@ -18,6 +18,7 @@ pub(crate) enum Flow {
 /// A leader's replication state for one peer, in its own term.
 ///
 /// While a snapshot is being sent, because the peer needs entries that are no longer kept, it gets no appends.
+#[derive(Clone, Hash)]
 pub(crate) struct Progress {
     contact: Contact,
     /// The next entry to send.

@@ -15,10 +15,12 @@ use synod_core::{Batch, Command, NodeId, Output, Protocol, Refusal, Time};
 /// The proposals of one replica, oldest first.
 ///
 /// Invariant: terms never decrease from front to back, and neither do numbers within a term.
+#[derive(Clone, Hash)]
 pub(crate) struct Proposals<T> {
     waiting: VecDeque<PendingProposal<T>>,
 }
 
+#[derive(Clone, Hash)]
 struct PendingProposal<T> {
     term: T,
     /// Its number, if it was forwarded to another replica.

@@ -18,6 +18,7 @@ const ROUNDS_MAX: usize = 2;
 const WAITING_MAX: usize = 1 << 18;
 
 /// The reads that wait for a read barrier. `L` identifies a leader: a request to one is void at another.
+#[derive(Clone, Hash)]
 pub(crate) struct Reads<L> {
     /// Not in a round or a request yet.
     waiting: Vec<ReadOrigin>,
@@ -32,6 +33,7 @@ pub(crate) struct Reads<L> {
 }
 
 /// The origin of a read.
+#[derive(Clone, Hash)]
 pub(crate) enum ReadOrigin {
     /// A client of this replica.
     Here(ReadId),
@@ -40,6 +42,7 @@ pub(crate) enum ReadOrigin {
 }
 
 /// Reads that one round of heartbeats confirms.
+#[derive(Clone, Hash)]
 struct Round<L> {
     number: u64,
     leader: L,
@@ -49,6 +52,7 @@ struct Round<L> {
 }
 
 /// Reads for which the leader was asked.
+#[derive(Clone, Hash)]
 struct Request<L> {
     number: u64,
     reads: Vec<ReadId>,

@@ -13,6 +13,7 @@ pub(crate) trait Slot {
 }
 
 /// Slots above `base`; those without any state are not stored.
+#[derive(Clone, Hash)]
 pub(crate) struct Slots<S> {
     base: Index,
     slots: BTreeMap<Index, S>,

@@ -17,6 +17,7 @@ pub(crate) trait SnapshotEnd {
 }
 
 /// The snapshots of a replica, as its protocol sees them.
+#[derive(Clone, Hash)]
 pub(crate) struct Snapshots<E> {
     /// The position of the newest saved one.
     newest: Index,

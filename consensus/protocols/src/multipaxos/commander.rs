@@ -22,6 +22,7 @@ use crate::flow::{
 };
 
 /// The state of a leader. Its peers include removed members for a while.
+#[derive(Clone, Hash)]
 pub(super) struct LeaderState {
     leadership: Leadership<Progress>,
     pub(super) phase1: Phase1,

@@ -14,7 +14,7 @@ use crate::flow::{Compacting, SnapshotEnd, compacts};
 use crate::opening::Installed;
 
 /// The end of a snapshot.
-#[derive(Clone)]
+#[derive(Clone, Hash)]
 pub(crate) struct SnapshotBoundary {
     /// The last slot that it covers.
     pub(super) at: Index,

@@ -1,5 +1,7 @@
 //! Read access for oracles with a global view, never for decisions.
 
+use std::hash::{Hash as _, Hasher};
+
 use synod_core::{Index, Role};
 
 use super::{Ballot, MultiPaxos, Part};
@@ -34,5 +36,62 @@ impl MultiPaxos {
     #[must_use]
     pub fn base(&self) -> Index {
         self.slots.base()
+    }
+
+    /// Writes the replica's state to `hasher`, so that a search of schedules can recognize a state that it has seen.
+    ///
+    /// Three fields are left out. The options never change, the random generator only spreads timeouts, and the next
+    /// input replaces the latest time seen.
+    pub fn hash_state(&self, hasher: &mut impl Hasher) {
+        // The pattern names every field, so that a new field cannot be forgotten here.
+        let MultiPaxos {
+            id,
+            options: _,
+            rng: _,
+            now: _,
+            promised,
+            promised_lsn,
+            round_seen,
+            part,
+            leader,
+            heard_leader,
+            election_due,
+            suspicions,
+            seal,
+            slots,
+            disk,
+            decided,
+            delivered,
+            prefix,
+            told,
+            owes_accepted,
+            recorded,
+            recording,
+            knows,
+            clients,
+            snapshots,
+        } = self;
+        id.hash(hasher);
+        promised.hash(hasher);
+        promised_lsn.hash(hasher);
+        round_seen.hash(hasher);
+        part.hash(hasher);
+        leader.hash(hasher);
+        heard_leader.hash(hasher);
+        election_due.hash(hasher);
+        suspicions.hash(hasher);
+        seal.hash(hasher);
+        slots.hash(hasher);
+        disk.hash(hasher);
+        decided.hash(hasher);
+        delivered.hash(hasher);
+        prefix.hash(hasher);
+        told.hash(hasher);
+        owes_accepted.hash(hasher);
+        recorded.hash(hasher);
+        recording.hash(hasher);
+        knows.hash(hasher);
+        clients.hash(hasher);
+        snapshots.hash(hasher);
     }
 }

@@ -21,7 +21,7 @@ pub(super) const ALL_SLOTS: Index = Index(NUMBER_MAX);
 pub(super) const CHOSEN: Ballot = Ballot { round: u64::MAX, node: NodeId(u64::MAX) };
 
 /// An accepted value with its slot and ballot: PMMC's *pvalue*.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Pvalue {
     /// The slot.
     pub at: Index,
@@ -35,7 +35,7 @@ pub struct Pvalue {
 shown!(Pvalue = "{:?} {:?} {:?}", at, ballot, value);
 
 /// Consecutive slots, both ends included.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Range {
     /// The first.
     pub first: Index,
@@ -46,7 +46,7 @@ pub struct Range {
 shown!(Range = "{:?}..{:?}", first, last);
 
 /// Why a promise is requested.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Purpose {
     /// An election.
     Election,

@@ -90,6 +90,7 @@ use slots::Slots;
 /// - everything up to `prefix` is accepted in the ballot `promised`, or decided;
 /// - `delivered <= decided`, except for a while after a restart: the state may be ahead of the slots;
 /// - everything that `send` promises is in an earlier record.
+#[derive(Clone)]
 pub struct MultiPaxos {
     id: NodeId,
     options: Options,
@@ -132,6 +133,7 @@ pub struct MultiPaxos {
 }
 
 /// The role of a replica in addition to acceptor and learner, with that role's state.
+#[derive(Clone, Hash)]
 enum Part {
     Follower,
     /// Asks whether its ballot would be promised.

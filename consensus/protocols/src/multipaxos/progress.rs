@@ -11,7 +11,7 @@ use crate::flow::{Contact, Peer, extends};
 const RANGES_MAX: usize = 1024;
 
 /// A set of slots as ascending, non-adjacent ranges.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Ranges(Vec<Range>);
 
 impl Ranges {
@@ -60,6 +60,7 @@ impl Ranges {
 
 /// A leader's replication state for one peer, in its own ballot. The peer *matches* as far as it has durably
 /// accepted everything in this ballot, or knows it to be decided.
+#[derive(Clone, Hash)]
 pub(crate) struct Progress {
     contact: Contact,
     /// Further accepted slots, after a gap.

@@ -29,6 +29,7 @@ pub(super) struct Part {
 }
 
 /// Phase 1 of one ballot.
+#[derive(Clone, Hash)]
 pub(super) struct Phase1 {
     purpose: Purpose,
     answers: BTreeMap<NodeId, Answer>,
@@ -38,7 +39,7 @@ pub(super) struct Phase1 {
 }
 
 /// The reply to a Prepare.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Hash)]
 enum Answer {
     /// Partial: everything before `next`.
     Told {

@@ -13,7 +13,7 @@ use super::message::{Ballot, Message, Value};
 use super::{MultiPaxos, Part};
 
 /// What a replica knows of the end of earlier ballots.
-#[derive(Default)]
+#[derive(Clone, Default, Hash)]
 pub(super) struct Seal {
     /// No value of a ballot before this one is decided after this slot.
     known: Option<(Ballot, Index)>,

@@ -11,6 +11,7 @@ use super::message::{Ballot, Pvalue, Value};
 use crate::flow::{Configurations, Slot, reads_as};
 
 /// A slot with its last accepted value.
+#[derive(Clone, Hash)]
 pub(super) struct Accepted {
     ballot: Ballot,
     value: Value,
@@ -24,6 +25,7 @@ impl Slot for Accepted {
 }
 
 /// Slots that know the decided configurations among their values; all else is read as from plain slots.
+#[derive(Clone, Hash)]
 pub(super) struct Slots {
     slots: crate::flow::Slots<Accepted>,
     configurations: Configurations,

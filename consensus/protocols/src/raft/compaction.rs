@@ -13,7 +13,7 @@ use crate::flow::{Compacting, SnapshotEnd, compacts};
 use crate::opening::Installed;
 
 /// The end of a snapshot.
-#[derive(Clone)]
+#[derive(Clone, Hash)]
 pub(crate) struct SnapshotBoundary {
     /// The last entry that it covers.
     pub(super) last: Position,

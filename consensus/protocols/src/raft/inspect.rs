@@ -1,5 +1,7 @@
 //! Read access for oracles with a global view, never for decisions.
 
+use std::hash::{Hash as _, Hasher};
+
 use synod_core::{Index, Members, Role};
 
 use super::{Entry, Part, Raft, Term};
@@ -44,5 +46,56 @@ impl Raft {
     #[must_use]
     pub fn durable(&self) -> Index {
         self.disk.durable_index()
+    }
+
+    /// Writes the replica's state to `hasher`, so that a search of schedules can recognize a state that it has seen.
+    ///
+    /// Three fields are left out. The options never change, the random generator only spreads timeouts, and the next
+    /// input replaces the latest time seen.
+    pub fn hash_state(&self, hasher: &mut impl Hasher) {
+        // The pattern names every field, so that a new field cannot be forgotten here.
+        let Raft {
+            id,
+            options: _,
+            rng: _,
+            now: _,
+            term,
+            voted_for,
+            vote_lsn,
+            part,
+            leader,
+            heard_leader,
+            election_due,
+            suspicions,
+            eager_until,
+            log,
+            disk,
+            commit,
+            delivered,
+            verified,
+            owes_appended,
+            contradictions,
+            clients,
+            snapshots,
+        } = self;
+        id.hash(hasher);
+        term.hash(hasher);
+        voted_for.hash(hasher);
+        vote_lsn.hash(hasher);
+        part.hash(hasher);
+        leader.hash(hasher);
+        heard_leader.hash(hasher);
+        election_due.hash(hasher);
+        suspicions.hash(hasher);
+        eager_until.hash(hasher);
+        log.hash(hasher);
+        disk.hash(hasher);
+        commit.hash(hasher);
+        delivered.hash(hasher);
+        verified.hash(hasher);
+        owes_appended.hash(hasher);
+        contradictions.hash(hasher);
+        clients.hash(hasher);
+        snapshots.hash(hasher);
     }
 }

@@ -8,6 +8,7 @@ use super::message::{Body, Entry, Position};
 use crate::flow::{Configurations, reads_as};
 
 /// A log that knows the configurations among its entries; all else is read as from a plain log.
+#[derive(Clone, Hash)]
 pub(super) struct Log {
     entries: crate::flow::Log<Entry>,
     configurations: Configurations,

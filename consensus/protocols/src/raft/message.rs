@@ -37,7 +37,7 @@ impl fmt::Debug for Entry {
 }
 
 /// The reason for a vote request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Purpose {
     /// A pre-vote: whether an election could be won, without a commitment.
     Probe,

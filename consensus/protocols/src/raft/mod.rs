@@ -79,6 +79,7 @@ pub use options::Options;
 /// - `delivered <= commit`, except for a while after a restart: the state may be ahead of the log;
 /// - `verified` never exceeds the log's end: up to there the log matches that of the leader of `term`;
 /// - everything that `send` promises is in an earlier record.
+#[derive(Clone)]
 pub struct Raft {
     id: NodeId,
     options: Options,
@@ -115,6 +116,7 @@ pub struct Raft {
 }
 
 /// The replica's role in its term, with that role's state.
+#[derive(Clone, Hash)]
 enum Part {
     Follower,
     PreCandidate(Tally),
