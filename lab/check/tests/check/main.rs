@@ -13,6 +13,7 @@ mod oracles;
 mod page;
 mod pieces;
 mod planted;
+mod public_api;
 mod readings;
 mod textbook;
 mod transactions;
