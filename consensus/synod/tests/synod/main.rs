@@ -1,10 +1,12 @@
 //! The library as an application uses it: real nodes, and the simulator.
 
 mod encoding;
+mod fixtures;
 mod ledger;
 mod nodes;
 mod on_disk;
 mod operations;
+mod public_api;
 mod sim_bugs;
 mod sim_machine;
 mod sim_protocol;
