@@ -1,16 +1,19 @@
 //! Mutation testing of the simulator: each mutant is our own code with one rule left out, and must be found.
 //!
 //! A seed stops reaching its bug whenever the code changes, so none is pinned. A mutant counts as found when several
-//! seeds of a bounded search show it, or a script does. The same runs must pass without the mutant.
+//! seeds or one script violate a property with it. The same runs must pass without the mutant. A script whose trace
+//! merely changes counts only for a mutant that cannot break safety.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `methods`, `aims` | the method for each mutant that random runs find late |
 //! | `search` | random runs, aimed by their options |
 //! | `script` | scripts that control every message |
+//! | `harmless` | the mutants that cannot break safety, and why |
 //! | `page` | the results as a page of the manual |
 
 mod aims;
+mod harmless;
 mod methods;
 mod page;
 mod script;
@@ -69,7 +72,7 @@ pub enum Evidence {
     },
     /// A script violates this property.
     Violation(&'static str),
-    /// A script has other effects than the recorded ones.
+    /// A script violates no property, but has other effects than the recorded ones.
     ChangedTrace,
     /// A script has the recorded effects.
     SameTrace,
@@ -81,7 +84,8 @@ impl Finding {
     pub fn is_found(&self) -> bool {
         match &self.evidence {
             Evidence::Seeds { hits, .. } => hits.len() >= HITS,
-            Evidence::Violation(_) | Evidence::ChangedTrace => true,
+            Evidence::Violation(_) => true,
+            Evidence::ChangedTrace => harmless::reason(self.mutant).is_some(),
             Evidence::SameTrace => false,
         }
     }

@@ -43,11 +43,11 @@ impl Script {
         Ok(match catch_unwind(|| replay(protocol, &text)) {
             Ok(Ok((effects, _))) if effects == text => Evidence::SameTrace,
             Ok(Ok(_)) => Evidence::ChangedTrace,
-            Ok(Err(error)) if error.to_string().contains("agreement is violated") => {
-                Evidence::Violation("agreement")
-            }
-            // A refused command shows nothing about the mutant.
-            Ok(Err(error)) => anyhow::bail!("{path}:{error}"),
+            Ok(Err(error)) => match error.violated_property() {
+                Some(property) => Evidence::Violation(property),
+                // A refused command shows nothing about the mutant.
+                None => anyhow::bail!("{path}:{error}"),
+            },
             Err(_) => Evidence::Violation("no panic"),
         })
     }

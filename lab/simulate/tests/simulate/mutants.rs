@@ -1,9 +1,7 @@
 //! The mutants that CI has time for. `synod simulate mutants` searches for all of them in the same way.
 
-use std::process::Command;
-
 use synod_sim::mutants::Mutant;
-use synod_simulate::hunt::{self, Hunt};
+use synod_simulate::hunt::{self, Evidence, Finding, Hunt};
 use synod_store_sim::protocols::{ALL, Simulator};
 
 /// The number of shares, each of which takes at most about 25 CPU seconds.
@@ -13,25 +11,36 @@ fn mutants() -> impl Iterator<Item = (&'static dyn Simulator, Mutant)> {
     ALL.iter().flat_map(|simulator| simulator.mutants().into_iter().map(|mutant| (*simulator, mutant)))
 }
 
+fn named(part: &str, name: &str) -> Mutant {
+    let found = mutants().find(|(_, mutant)| mutant.part == part && mutant.name == name);
+    found.expect("the mutant exists").1
+}
+
+/// Searches for all these mutants, and then reports every one that was not found.
 fn assert_found(mutants: impl Iterator<Item = (&'static dyn Simulator, Mutant)>) {
-    let (hunt, mut count) = (Hunt::new(hunt::RUNS, hunt::SECONDS), 0);
+    let hunt = Hunt::new(hunt::RUNS, hunt::SECONDS);
+    let mut count = 0;
+    let mut failures = Vec::new();
     for (simulator, mutant) in mutants {
         let command =
             format!("synod simulate mutants --protocol {} --only {}", simulator.name(), mutant.name);
-        let finding = hunt.find(simulator, mutant).unwrap_or_else(|error| panic!("{command}: {error:#}"));
-        assert!(finding.is_found(), "{command}: {finding}");
+        match hunt.find(simulator, mutant) {
+            Ok(finding) if finding.is_found() => println!("{command}: {finding}"),
+            Ok(finding) => failures.push(format!("{command}: {finding}")),
+            Err(error) => failures.push(format!("{command}: {error:#}")),
+        }
         count += 1;
     }
     assert!(count > 0, "this build has no mutants");
+    assert!(failures.is_empty(), "{} of {count} were not found:\n{}", failures.len(), failures.join("\n"));
 }
 
-/// `SYNOD_SHARE`, or else a number from the commit's hash. A source archive has neither.
-fn share() -> Option<usize> {
-    if let Ok(share) = std::env::var("SYNOD_SHARE") {
-        return Some(share.parse().expect("SYNOD_SHARE is a number"));
+/// The share in `SYNOD_SHARE`, or else the first. The default is fixed, so that one tree always gives one result.
+fn share() -> usize {
+    match std::env::var("SYNOD_SHARE") {
+        Ok(share) => share.parse().expect("SYNOD_SHARE is a number"),
+        Err(_) => 0,
     }
-    let hash = Command::new("git").args(["rev-parse", "HEAD"]).output().ok()?.stdout;
-    usize::from_str_radix(std::str::from_utf8(hash.get(..7)?).ok()?, 16).ok()
 }
 
 /// Every script finds its mutant, and passes without it.
@@ -40,10 +49,10 @@ fn scripts_find_their_mutants() {
     assert_found(mutants().filter(|(_, mutant)| hunt::is_scripted(*mutant)));
 }
 
-/// Searches and scenarios find this commit's share of the other mutants.
+/// Searches and scenarios find one share of the other mutants. `just prove` searches for all of them.
 #[test]
 fn searches_find_a_share_of_the_mutants() {
-    let share = share().unwrap_or(0) % SHARES;
+    let share = share() % SHARES;
     println!("SYNOD_SHARE={share}");
     assert_found(mutants().filter(|(_, mutant)| !hunt::is_scripted(*mutant)).skip(share).step_by(SHARES));
 }
@@ -56,4 +65,21 @@ fn one_seed_may_be_luck() {
     let hunt = Hunt::new(1, hunt::SECONDS);
     let page = hunt.page("raft", &[hunt.find(simulator, mutant).expect("the scenario is sound")]);
     assert!(page.contains("**found 0 of 1**") && page.contains("**survives**: 1 of 1"), "{page}");
+}
+
+/// A changed trace finds a mutant that cannot break safety, and the page gives the reason. Any other mutant survives it.
+#[test]
+fn a_changed_trace_does_not_find_a_safety_mutant() {
+    let changed = |name| Finding {
+        mutant: named("raft", name),
+        method: "a script".to_owned(),
+        evidence: Evidence::ChangedTrace,
+    };
+    let findings = [changed("commit-old-term"), changed("keeps-slow-timeout")];
+    assert!(!findings[0].is_found());
+    assert!(findings[1].is_found());
+    let page = Hunt::new(1, hunt::SECONDS).page("raft", &findings);
+    assert!(page.contains("**found 1 of 2**, 0 by a violated property and 1 by a changed trace"), "{page}");
+    assert!(page.contains("**survives**: the trace changes, but no property is violated"), "{page}");
+    assert!(page.contains("- `keeps-slow-timeout`: Liveness only."), "{page}");
 }
