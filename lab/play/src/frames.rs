@@ -56,6 +56,8 @@ pub(crate) struct ScriptFailure {
     pub(crate) command: usize,
     /// What is wrong with it.
     pub(crate) problem: String,
+    /// Whether the command ran and violated a property. It then has a frame, unlike a command that was refused.
+    pub(crate) is_violation: bool,
 }
 
 /// The cluster after a command.
@@ -217,12 +219,12 @@ pub(crate) fn play<S: Shown>(text: &str, known: usize, whys: &Whys) -> ScriptRes
     let mut played = ScriptResult { first: known + 1, frames: Vec::new(), error: None };
     if commands.len() > COMMANDS_MAX {
         let problem = format!("a game has at most {COMMANDS_MAX} commands");
-        played.error = Some(ScriptFailure { command: COMMANDS_MAX + 1, problem });
+        played.error = Some(ScriptFailure { command: COMMANDS_MAX + 1, problem, is_violation: false });
         return played;
     }
     if let Some(place) = commands.iter().position(|command| command.len() > COMMAND_MAX) {
         let problem = format!("a command has at most {COMMAND_MAX} bytes");
-        played.error = Some(ScriptFailure { command: place + 1, problem });
+        played.error = Some(ScriptFailure { command: place + 1, problem, is_violation: false });
         return played;
     }
     played.first = (known + 1).max((commands.len() + 1).saturating_sub(FRAMES_MAX));
@@ -231,15 +233,18 @@ pub(crate) fn play<S: Shown>(text: &str, known: usize, whys: &Whys) -> ScriptRes
         let mut effects = String::new();
         let line = command.strip_prefix("quietly ").unwrap_or(command).trim_start();
         let result = runner.line(place + 1, line, &mut effects);
-        if let Err(ScriptError { problem, .. }) = result {
-            played.error = Some(ScriptFailure { command: place + 1, problem });
-            break;
-        }
-        if place + 1 >= played.first
+        let is_violation = result.as_ref().is_err_and(|error| error.violated_property().is_some());
+        let has_run = result.is_ok() || is_violation;
+        if has_run
+            && place + 1 >= played.first
             && let Some(cluster) = runner.cluster()
         {
             let whys = whys.of_step(S::NAME, line, &effects);
             played.frames.push(frame::<S>(cluster, &effects, whys, runner.hash()));
+        }
+        if let Err(ScriptError { problem, .. }) = result {
+            played.error = Some(ScriptFailure { command: place + 1, problem, is_violation });
+            break;
         }
     }
     played
@@ -373,5 +378,28 @@ pub(super) fn short(text: &str) -> String {
     match text.char_indices().nth(TEXT_MAX) {
         Some((end, _)) => format!("{} …", &text[..end]),
         None => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_sim::families::RaftFamily;
+
+    use super::*;
+    use crate::protocols::WHYS;
+
+    /// The page shows the step that violates a property. It does not show a command that was refused.
+    #[test]
+    fn a_violation_has_a_frame() {
+        let start = "cluster 3\nrun 5s\npartition n1 / n2 n3\nrun 5s\nsubmit n2 x\nsettle";
+        let violating = play::<RaftFamily>(&format!("{start}\nconverged\nstatus"), 0, &WHYS);
+        let error = violating.error.expect("n1 lacks the command");
+        assert!(error.is_violation && error.problem.starts_with("convergence is violated: "), "{error:?}");
+        assert_eq!((error.command, violating.frames.len()), (7, 7));
+
+        let refused = play::<RaftFamily>(&format!("{start}\ncrash n9"), 0, &WHYS);
+        let error = refused.error.expect("there is no such node");
+        assert!(!error.is_violation);
+        assert_eq!((error.command, refused.frames.len()), (7, 6));
     }
 }

@@ -55,10 +55,13 @@ const play = async (count, known) => {
   return played.error;
 };
 
+/** The number of commands that ran before a script failed. A command that violates a property has run. */
+const commandsRun = (error) => (error.is_violation ? error.command : error.command - 1);
+
 const frameAt = async (at) => {
   if (!game.frames.has(at)) {
     const error = await play(at, Math.max(0, at - 50));
-    if (error) throw new Error(`${game.lines[error.command - 1]?.text ?? ""}: ${error.problem}`);
+    if (error && !game.frames.has(at)) throw new Error(`${game.lines[error.command - 1]?.text ?? ""}: ${error.problem}`);
   }
   return game.frames.get(at);
 };
@@ -84,8 +87,8 @@ const append = async (...commands) => {
   game.lines.push(...commands.map((text) => ({ text, note: "", block })));
   const error = await play(game.lines.length, game.at);
   if (error) {
-    game.lines.length = Math.max(game.at, error.command - 1);
-    tell(`${commands[error.command - 1 - game.at] ?? ""}: ${error.problem}`);
+    tell(`${game.lines[error.command - 1]?.text ?? ""}: ${error.problem}`);
+    game.lines.length = Math.max(game.at, commandsRun(error));
   }
   return !error;
 };
@@ -134,7 +137,7 @@ const open = (protocol, script, at, lesson = null) => {
     const error = await play(game.lines.length, 0);
     if (error) {
       tell(`Line “${game.lines[error.command - 1]?.text}”: ${error.problem}`);
-      game.lines.length = error.command - 1;
+      game.lines.length = commandsRun(error);
     }
     if (game.lines.length) await go(at ?? game.lines.length);
     else throw new Error($("problem").textContent || "The script is empty: it begins with “cluster 3”.");
