@@ -8,7 +8,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from email.utils import formatdate
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -18,8 +18,18 @@ from rig import ENVIRONMENT, encode, request, running, until
 
 ACCESS_KEY, SECRET_KEY = "test-access", "test-secret"
 PORT_FLAGS = [f"{part}.{port}" for part in ("master", "volume", "filer", "s3") for port in ("port", "port.grpc")]
-with ExitStack() as listeners:
-    PORTS = {flag: listeners.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for flag in PORT_FLAGS}
+
+
+def reserve_port() -> socket.socket:
+    """While this socket is bound and does not listen, Linux lets a server bind its port, but gives it to no outgoing connection."""
+    reservation = socket.socket()
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reservation.bind(("127.0.0.1", 0))
+    return reservation
+
+
+RESERVATIONS = {flag: reserve_port() for flag in PORT_FLAGS}
+PORTS = {flag: reservation.getsockname()[1] for flag, reservation in RESERVATIONS.items()}
 # The port of whichever server runs.
 PORT = PORTS["s3.port"]
 SEEN: Counter[str] = Counter()
