@@ -12,7 +12,7 @@ use synod_node::{
     Applicant, Arrival, Caller, Decline, MEMBERS_MAX, MemberReply, MemberRequest, Past, PeerReport,
 };
 
-use super::remote::{self, Answer, RETRY, Survey, WRONG_TOKEN};
+use super::remote::{self, Answer, RETRY, RequestError, Survey};
 use crate::config::Settings;
 use crate::error::MemberError;
 use crate::identity_file::Membership;
@@ -211,10 +211,10 @@ impl Process<'_> {
                 format!("the cluster has {MEMBERS_MAX} members, which is the limit")
             }
             Ok(_) => "the leader is changing the members".to_owned(),
-            Err(why) if why == WRONG_TOKEN => {
-                return Err(MemberError::Join(format!("--auto-replace: {why}")));
+            Err(error @ RequestError::WrongToken) => {
+                return Err(MemberError::Join(format!("--auto-replace: {error}")));
             }
-            Err(why) => why,
+            Err(RequestError::Other(reason)) => reason,
         };
         Ok(Progress::Waiting(reason))
     }

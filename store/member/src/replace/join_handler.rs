@@ -12,7 +12,7 @@ use synod_front::backend::{Backend, spelled_as_known};
 use synod_net::{Address, PeerSecurity};
 use synod_node::{Applicant, Decline, MemberReply, MemberRequest};
 
-use super::remote::{self, Answer, WRONG_TOKEN};
+use super::remote::{self, Answer, RequestError};
 use crate::config::Settings;
 use crate::identity_file::Membership;
 use crate::node::Handle;
@@ -55,26 +55,27 @@ impl JoinHandler {
         remote::write_reply(self.decide(&node, &query).await)
     }
 
-    async fn decide(&self, node: &Handle, query: &str) -> Result<MemberReply, String> {
+    async fn decide(&self, node: &Handle, query: &str) -> Result<MemberReply, RequestError> {
         let Some((token, mut request @ (MemberRequest::Join(_) | MemberRequest::Scale(_)))) =
             remote::read_request(query)
         else {
-            return Err("expected a request to join or to scale".to_owned());
+            return Err(RequestError::Other("expected a request to join or to scale".to_owned()));
         };
         // Comparing digests does not reveal the token by its timing.
         let is_own = self.token.as_ref().map(Sha256::digest) == Some(Sha256::digest(&token));
         if !is_own && !self.membership.was_founded_with(&token) {
-            return Err(WRONG_TOKEN.to_owned());
+            return Err(RequestError::WrongToken);
         }
         if let MemberRequest::Join(Applicant { peer_urls, .. }) = &mut request {
             let addresses: Result<Vec<_>, _> =
                 peer_urls.iter().map(|url| Address::parse("peer-urls", url)).collect();
-            *peer_urls = spelled_as_known(&addresses.map_err(|wrong| wrong.to_string())?, &node.members());
+            let addresses = addresses.map_err(|wrong| RequestError::Other(wrong.to_string()))?;
+            *peer_urls = spelled_as_known(&addresses, &node.members());
         }
-        let stopping = |_| "the leader is stopping".to_owned();
+        let stopping = |_| RequestError::Other("the leader is stopping".to_owned());
         match (node.engine().request(request.clone()).await.map_err(stopping)?, request) {
             (MemberReply::Declined(Decline::NotReady), MemberRequest::Join(applicant)) => {
-                self.call_back(&applicant).await?;
+                self.call_back(&applicant).await.map_err(RequestError::Other)?;
                 let verified = MemberRequest::Join(Applicant { is_verified: true, ..applicant });
                 node.engine().request(verified).await.map_err(stopping)
             }

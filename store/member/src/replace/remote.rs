@@ -16,8 +16,20 @@ use crate::node::cluster_page::{self, ANSWER_MAX, Page};
 pub(super) const RETRY: Duration = Duration::from_millis(200);
 /// How long the leader may take to answer a process that is not a member.
 const REPLY_MAX: Duration = Duration::from_secs(5);
-/// The reason for refusing a request with another token.
-pub(super) const WRONG_TOKEN: &str = "--initial-cluster-token is not the token of this cluster";
+/// How the leader refuses a request with another token. Other releases compare this text byte for byte, and stop
+/// retrying when they receive it, so it must never change. Operators read [`RequestError::WrongToken`] instead.
+const WRONG_TOKEN_WIRE_TEXT: &str = "--initial-cluster-token is not the token of this cluster";
+
+/// Why a request to join or to scale got no reply. The `Display` text is for operators, and may be reworded.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum RequestError {
+    /// The request has another token than the cluster, so a retry cannot succeed.
+    #[error("--initial-cluster-token is not the token of this cluster")]
+    WrongToken,
+    /// Any other failure. The requester only shows this text, and retries.
+    #[error("{0}")]
+    Other(String),
+}
 
 /// What answers at a peer URL.
 pub(super) enum Answer {
@@ -100,21 +112,34 @@ impl Survey {
 /// Sends a request to the leader.
 ///
 /// # Errors
-/// Why there is no reply, such as [`WRONG_TOKEN`].
+/// If the leader cannot be reached, or refuses the request.
 pub(super) async fn post(
     leader: &Address,
     token: &str,
     request: &MemberRequest,
     security: &PeerSecurity,
-) -> Result<MemberReply, String> {
+) -> Result<MemberReply, RequestError> {
     let target = format!("{MEMBERSHIP_PATH}?{}&{}", to_hex(token.as_bytes()), to_hex(&request.to_bytes()));
-    let request = Request::post(target).body(Bytes::new()).map_err(|error| error.to_string())?;
+    let request =
+        Request::post(target).body(Bytes::new()).map_err(|error| RequestError::Other(error.to_string()))?;
     let exchange = async { Connection::open(leader, security, REPLY_MAX).await?.send(request).await };
-    let response = exchange.await.map_err(|error| format!("{leader}: {error}"))?;
-    let value: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-    let reply =
-        value["reply"].as_str().and_then(from_hex).and_then(|bytes| MemberReply::decode_all(bytes).ok());
-    reply.ok_or_else(|| value["error"].as_str().unwrap_or("the leader's answer is invalid").to_owned())
+    let response = exchange.await.map_err(|error| RequestError::Other(format!("{leader}: {error}")))?;
+    read_reply(response.body())
+}
+
+/// The outcome in a body that [`write_reply`] wrote.
+fn read_reply(body: &[u8]) -> Result<MemberReply, RequestError> {
+    let value: Value = serde_json::from_slice(body).unwrap_or_default();
+    if let Some(bytes) = value["reply"].as_str().and_then(from_hex)
+        && let Ok(reply) = MemberReply::decode_all(bytes)
+    {
+        return Ok(reply);
+    }
+    match value["error"].as_str() {
+        Some(WRONG_TOKEN_WIRE_TEXT) => Err(RequestError::WrongToken),
+        Some(text) => Err(RequestError::Other(text.to_owned())),
+        None => Err(RequestError::Other("the leader's answer is invalid".to_owned())),
+    }
 }
 
 /// The token and the request in the query of [`post`].
@@ -127,10 +152,11 @@ pub(super) fn read_request(query: &str) -> Option<(String, MemberRequest)> {
 }
 
 /// The body of the response to [`post`].
-pub(super) fn write_reply(outcome: Result<MemberReply, String>) -> String {
+pub(super) fn write_reply(outcome: Result<MemberReply, RequestError>) -> String {
     let body = match outcome {
         Ok(reply) => serde_json::json!({ "reply": to_hex(&reply.to_bytes()) }),
-        Err(error) => serde_json::json!({ "error": error }),
+        Err(RequestError::WrongToken) => serde_json::json!({ "error": WRONG_TOKEN_WIRE_TEXT }),
+        Err(RequestError::Other(text)) => serde_json::json!({ "error": text }),
     };
     format!("{body}\n")
 }
@@ -141,4 +167,28 @@ fn to_hex(bytes: &[u8]) -> String {
 
 fn from_hex(text: &str) -> Option<Bytes> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A wrong token is refused with the bytes that release 0.3 sends and recognizes. Never edit this body.
+    #[test]
+    fn the_refusal_of_a_wrong_token_never_changes() {
+        let body = "{\"error\":\"--initial-cluster-token is not the token of this cluster\"}\n";
+        assert_eq!(write_reply(Err(RequestError::WrongToken)), body);
+        assert_eq!(read_reply(body.as_bytes()), Err(RequestError::WrongToken));
+    }
+
+    /// A reply and any other error reach the requester unchanged.
+    #[test]
+    fn other_outcomes_round_trip() {
+        let reply = write_reply(Ok(MemberReply::Changed));
+        assert_eq!(read_reply(reply.as_bytes()), Ok(MemberReply::Changed));
+
+        let stopping = || RequestError::Other("the leader is stopping".to_owned());
+        let error = write_reply(Err(stopping()));
+        assert_eq!(read_reply(error.as_bytes()), Err(stopping()));
+    }
 }

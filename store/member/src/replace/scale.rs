@@ -7,7 +7,7 @@ use synod_net::{Address, PeerSecurity, PeerTls};
 use synod_node::{Decline, MemberReply, MemberRequest};
 use synod_tls::client::ClientFiles;
 
-use super::remote::{self, RETRY, Survey, WRONG_TOKEN};
+use super::remote::{self, RETRY, RequestError, Survey};
 use crate::config::InitialCluster;
 
 /// How long `synod scale` waits for a leader while it knows of no member to remove.
@@ -52,7 +52,7 @@ pub async fn scale(
         }
         let reply = match leader {
             Some((leader, _)) => remote::post(leader, &wanted.token, &request, &security).await,
-            None => Err(format!("no leader answers: {}", survey.summary())),
+            None => Err(RequestError::Other(format!("no leader answers: {}", survey.summary()))),
         };
         let reason = match reply {
             Ok(MemberReply::Changed) => return Ok(Scaled::Done),
@@ -65,8 +65,8 @@ pub async fn scale(
                 format!("the remaining voters would have no quorum: {}", survey.summary())
             }
             Ok(_) => "the leader is still changing the members".to_owned(),
-            Err(why) if why == WRONG_TOKEN => return Err(why),
-            Err(why) => why,
+            Err(error @ RequestError::WrongToken) => return Err(error.to_string()),
+            Err(RequestError::Other(reason)) => reason,
         };
         let is_in_progress = leader.is_some() || !surplus.is_empty();
         if !is_in_progress && since.elapsed() >= timeout.min(IDLE_MAX) {
