@@ -93,3 +93,38 @@ impl Checkpoint {
         set(CHECKPOINT_KEY, format!("{CHECKPOINT_PREFIX}{time},{index},{lag},{age},{hole}"))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use synod_core::{Audience, NodeId};
+
+    use super::*;
+
+    /// The entries have the keys and names of release 0.3, so that a leader of either release continues the backup.
+    #[test]
+    fn entries_never_change() {
+        let id_entry = set(0xffff_0000_0000_0000, "backup=77".to_owned());
+        let encryption_entry = set(0xffff_ffff_ffff_fffe, "backup-encrypted=s3://bucket/a".to_owned());
+        let checkpoint_entry = set(0xffff_ffff_ffff_ffff, "backup-checkpoint=1,2,3,4,5".to_owned());
+        let checkpoint = Checkpoint {
+            time: Timestamp(1),
+            index: Index(2),
+            lag: Duration::from_millis(3),
+            age: Duration::from_millis(4),
+            hole: Index(5),
+        };
+
+        let mut store = Store::new();
+        assert_eq!(set_id(&store, 77), id_entry);
+        assert_eq!(set_encrypted("s3://bucket/a/"), encryption_entry);
+        assert_eq!(checkpoint.op(), checkpoint_entry);
+
+        for entry in [&id_entry, &encryption_entry, &checkpoint_entry] {
+            store.apply_op(entry, NodeId(1), Audience::None);
+        }
+        assert_eq!(id(&store), Some(77));
+        assert!(is_encrypted(&store, "s3://bucket/a"));
+        let stored = Checkpoint::last(&store).expect("a checkpoint");
+        assert_eq!(stored.op(), checkpoint_entry);
+    }
+}

@@ -63,6 +63,7 @@ pub struct RestorePoint {
     pub revision: u64,
 }
 
+/// Founders exchange this text when they agree on the state to restore, so it must never change.
 impl fmt::Display for RestorePoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {}", self.revision, self.index.0, self.last.name())
@@ -250,5 +251,20 @@ impl Catalog {
             ));
         }
         Ok(replay)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A restore point has the text that founders of release 0.3 send and read.
+    #[test]
+    fn the_text_of_a_restore_point_never_changes() {
+        let text = "2 9 bases/1798541990919_1798541990916-9-2-b62a2aa39de97e97_17696894011786098562_312";
+        let point = RestorePoint::parse(text).expect("a restore point");
+        assert_eq!(point.revision, 2);
+        assert_eq!(point.index, Index(9));
+        assert_eq!(point.to_string(), text);
     }
 }

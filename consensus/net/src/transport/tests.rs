@@ -13,6 +13,8 @@ use crate::Scheme;
 
 #[path = "liveness_tests.rs"]
 mod liveness;
+#[path = "pinned_tests.rs"]
+mod pinned;
 
 /// A test that takes longer than this hangs.
 const PATIENCE: Duration = Duration::from_secs(60);

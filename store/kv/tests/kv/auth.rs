@@ -236,6 +236,8 @@ fn root_stays() {
     assert_eq!(change(add_user("root")), Err(OpError::UserExists));
     assert_eq!(change(add_user("")), Err(OpError::UserEmpty));
     assert_eq!(change(AuthOp::Enable), Err(OpError::RootRoleMissing));
+    // `synod auth enable` of every release recognizes this text, and then grants the role.
+    assert_eq!(OpError::RootRoleMissing.to_string(), "etcdserver: root user does not have root role");
     assert_eq!(change(grant("root", "root")), Ok(1));
     assert_eq!(change(grant("root", "root")), Ok(0), "it has it");
     assert_eq!(change(grant("root", "none")), Err(OpError::RoleNotFound));
