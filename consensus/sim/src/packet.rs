@@ -1,7 +1,8 @@
-//! Packets in words, for scripts, recorded runs and pictures.
+//! Packets and configurations in words, for scripts, recorded runs and pictures.
 
 use std::fmt::Debug;
 
+use synod_core::Members;
 use synod_node::{Beat, Envelope};
 use synod_replica::{Packet, RepairMessage};
 
@@ -49,4 +50,19 @@ pub fn show_envelope<M: Debug>(envelope: &Envelope<M>) -> String {
             format!("Beat {{ term: {term}, leader: {leader:?}, unreachable: {unreachable:?} }}")
         }
     }
+}
+
+/// `voters 1 2 3, outgoing 1 2, learners 4`, without empty parts.
+pub(crate) fn show_members(members: &Members) -> String {
+    let sets = [
+        ("voters", &members.voters),
+        ("outgoing", &members.outgoing),
+        ("learners", &members.learners),
+        ("learners next", &members.learners_next),
+    ];
+    let shown = sets.iter().filter(|(_, set)| !set.is_empty()).map(|(name, set)| {
+        let nodes: Vec<String> = set.iter().map(ToString::to_string).collect();
+        format!("{name} {}", nodes.join(" "))
+    });
+    shown.collect::<Vec<_>>().join(", ")
 }

@@ -12,7 +12,7 @@ use synod_replica::{CompactionPolicy, Io, Limits, Packet, Piece, Replica, Transf
 
 use super::lies::Liars;
 use super::oracle::{AGREEMENT, FlushOutputs, Oracle, Violation};
-use crate::packet::show_packet;
+use crate::packet::{show_members, show_packet};
 use crate::tally::Tally;
 
 /// The cluster of a script.
@@ -460,19 +460,4 @@ impl<P: Protocol> World<P, Tally> for ScriptWorld<'_, P> {
         self.says(format_args!("members at {at:?}: {}", show_members(members)));
         self.outputs.configurations.insert(at, members.clone());
     }
-}
-
-/// `voters 1 2 3, outgoing 1 2, learners 4`, without empty parts.
-pub(super) fn show_members(members: &Members) -> String {
-    let sets = [
-        ("voters", &members.voters),
-        ("outgoing", &members.outgoing),
-        ("learners", &members.learners),
-        ("learners next", &members.learners_next),
-    ];
-    let shown = sets.iter().filter(|(_, set)| !set.is_empty()).map(|(name, set)| {
-        let nodes: Vec<String> = set.iter().map(ToString::to_string).collect();
-        format!("{name} {}", nodes.join(" "))
-    });
-    shown.collect::<Vec<_>>().join(", ")
 }

@@ -6,13 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_core::{Change, Command, Described, Hint, Index, Members, NodeId, Order, Protocol, Status, Time};
 
-use super::cluster::{Cluster, show_members};
+use super::cluster::Cluster;
 use super::guarantees::Guarantees;
 use super::lies::Falsifier;
 use super::line::{CommandLine, ScriptError, parse_node};
 use super::oracle::{Oracle, check_convergence};
 use super::packets::{deliver_due, sync_all};
 use crate::family::Family;
+use crate::packet::show_members;
 
 /// Sets a protocol's option by name; returns false if there is no such option.
 pub type OptionParser<P> = fn(&mut <P as Protocol>::Options, &str, &str) -> bool;

@@ -9,8 +9,8 @@ use std::fmt;
 use synod_core::{Command, CommandId, Index, Members, NodeId, Protocol, ReadId};
 use synod_replica::Replica;
 
-use super::cluster::show_members;
 use super::guarantees::Guarantees;
+use crate::packet::show_members;
 use crate::tally::Tally;
 
 pub(super) const AGREEMENT: &str = "agreement";

@@ -241,7 +241,7 @@ impl<F: Family, S: Subject> World<F, S> {
                     TraceKind::Note(format!("refuses a connection: {rejection}"))
                 });
                 self.fail_attempt(from, to, backoff);
-                if let Some(event) = LinkEvent::of_refusal(from, rejection.to_string().as_bytes()) {
+                if let Some(event) = LinkEvent::of_refusal(from, rejection.wire_text().as_bytes()) {
                     self.with(from, |member, now| member.link(now, to, event));
                 }
             }
