@@ -125,6 +125,8 @@ where
         println!("| `{mutant}` | violates {property} | {} | {seconds:.1} |", chosen.subject());
     }
     assert!(survivors.is_empty(), "these mutants pass their search: {survivors:?}");
+    let found = mutants.iter().filter(|(_, reach)| matches!(reach, By(_))).count();
+    println!("{}: found {found} of {} mutants", P::NAME, mutants.len());
 }
 
 /// Returns the rows of the table with these names.

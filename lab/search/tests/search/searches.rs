@@ -19,6 +19,7 @@ pub(crate) enum Search {
     Reads,
     FollowerReads,
     Leases,
+    LeasesAndCrash,
     EarlyElection,
     Transfer,
     SingleChanges,
@@ -28,7 +29,7 @@ pub(crate) enum Search {
 }
 
 impl Search {
-    pub(crate) const ALL: [Search; 15] = [
+    pub(crate) const ALL: [Search; 16] = [
         Search::Replication,
         Search::Elections,
         Search::LongLog,
@@ -38,6 +39,7 @@ impl Search {
         Search::Reads,
         Search::FollowerReads,
         Search::Leases,
+        Search::LeasesAndCrash,
         Search::EarlyElection,
         Search::Transfer,
         Search::SingleChanges,
@@ -58,6 +60,7 @@ impl Search {
             Search::Reads => "reads at a leader",
             Search::FollowerReads => "reads at a follower",
             Search::Leases => "leases",
+            Search::LeasesAndCrash => "leases and a crash",
             Search::EarlyElection => "leases and the failure detector",
             Search::Transfer => "leases and a transfer of leadership",
             Search::SingleChanges => "changes of one voter",
@@ -114,8 +117,9 @@ impl Search {
                 budget: Budget { elections: 2, writes: 1, follower_reads: 1, delays: 1, ..none },
                 ..plain
             },
-            Search::Leases => {
-                Bounds { budget: Budget { elections: 2, lapses: 1, crashes: 1, ..lease_in_use }, ..leased }
+            Search::Leases => Bounds { budget: Budget { elections: 2, lapses: 1, ..lease_in_use }, ..leased },
+            Search::LeasesAndCrash => {
+                Bounds { budget: Budget { elections: 2, crashes: 1, ..lease_in_use }, ..leased }
             }
             Search::EarlyElection => {
                 Bounds { budget: Budget { early_elections: 1, ..lease_in_use }, ..leased }
@@ -138,9 +142,11 @@ impl Search {
                 budget: Budget { elections: 3, writes: 1, changes: 2, crashes: 1, ..none },
                 ..plain
             },
-            Search::FiveVoters => {
-                Bounds { voters: 5, budget: Budget { elections: 2, writes: 1, ..none }, ..plain }
-            }
+            Search::FiveVoters => Bounds {
+                voters: 5,
+                budget: Budget { elections: 1, writes: 2, follower_reads: 1, ..none },
+                ..plain
+            },
         }
     }
 }
