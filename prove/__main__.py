@@ -6,7 +6,6 @@ import sys
 from pathlib import Path
 
 from . import pages, records, register, reproduce
-from .checkout import git
 from .register import Failure, Part
 from .runner import Runner
 
@@ -43,13 +42,14 @@ def run(runner: Runner, chosen: list[Part], repeats: bool) -> bool:
         print(f"NOTHING WILL BE RECORDED, because this code is not committed: {', '.join(runner.uncommitted)}", flush=True)
     due = [part for part in chosen if repeats or not runner.is_done(part)]
     failed = runner.run_all(due)
-    print(f"{len(due) - len(failed)} succeeded, {len(chosen) - len(due)} had succeeded before, {len(failed)} failed", *failed)
+    summary = f"{len(due) - len(failed)} succeeded, {len(chosen) - len(due)} had succeeded before, {len(failed)} failed"
+    print(f"{summary}: {', '.join(failed)}" if failed else summary)
     return not failed
 
 
 def main() -> bool:
     options = arguments()
-    root = Path(git(Path.cwd(), "rev-parse", "--show-toplevel"))
+    root = register.find_root(Path.cwd())
     parts = register.load(root)
     named = register.select(parts, options.names)
     if options.list:

@@ -148,7 +148,7 @@ class Figures:
 
     def wait(self, fault: str, store: str) -> str:
         worst = sorted(self.failover(fault, store, "worst_ms"))[-1:]
-        return f"{figure(self.failover(fault, store, 'median_ms'))} ms, at worst {figure(worst)} ms"
+        return f"{figure(self.failover(fault, store, 'median_ms'))} ms in the median trial, {figure(worst)} ms in the worst"
 
     def comparison(self) -> Table:
         """The README's table."""
@@ -190,14 +190,14 @@ class Figures:
         return {
             "bench-kube": f"p99 latency of writes: {self.both('kube', P99, 'ms')}. CPU time per write: {self.both('kube', CPU, 'µs')}",
             "bench-32500": f"p99 latency of writes: {self.cell('nodes-32500', 'Synod', P99)} ms",
-            "bench-nodes": f"With 130,000 nodes Synod fell behind: {self.cell('nodes-130000', 'Synod', UNSENT)} writes were never sent. "
-            f"With 13,000 nodes, {self.cell('nodes-etcd-13000', 'etcd', UNSENT)} writes to etcd were never sent",
+            "bench-nodes": f"Synod fell behind with 130,000 nodes: {self.cell('nodes-130000', 'Synod', UNSENT)} writes were never sent. "
+            f"etcd fell behind with a tenth as many nodes, 13,000: {self.cell('nodes-etcd-13000', 'etcd', UNSENT)} writes were never sent",
             "bench-2gb": f"Memory: {self.both('2gb', MEMORY, 'MiB')}. Restart: {self.both('2gb', RESTART, 's')}",
             "bench-sizes": f"With 30 GB a restart takes {self.cell('size-30', 'Synod', RESTART)} s, "
             f"and the member then has {self.phrases()['memory']} of memory",
             "bench-peak": f"Puts from h2load: {self.both('h2load', RATE, 'a second')}",
-            "failover-table": f"When the leader is killed, Synod's clients wait {self.wait('kill', 'Synod')}; "
-            f"etcd's clients wait {self.wait('kill', 'etcd')}",
+            "failover-table": f"When the leader is killed, the longest wait on Synod is {self.wait('kill', 'Synod')}. "
+            f"On etcd it is {self.wait('kill', 'etcd')}",
         }
 
     def both(self, load: str, metric: Metric, unit: str) -> str:

@@ -1,10 +1,11 @@
 """The index of the evidence. It depends only on the register and the records, so no later commit changes it."""
 
 import os
+import re
 from pathlib import Path
 
 from . import markup
-from .medians import merge_texts
+from .medians import NUMBER, merge_texts, rounded
 from .records import Records, Run
 from .register import Part
 
@@ -15,7 +16,8 @@ This page lists what Synod claims, and what happened when each claim was last te
 [the long checks](#long-checks) and [the benchmarks](#benchmarks).
 
 **Each result belongs to the commit beside it**, and says nothing about later commits. To test the commit that you have, run the row's command;
-the time beside the command is how long it took on two cores, without builds. `just prove` writes this page.
+the time beside the command is how long it took on two cores, without builds. Simulations yield the CPU to the other checks of a run,
+so a simulation's time includes waiting for those checks. `just prove` writes this page.
 [Its guide](../../prove/README.md) says what the commands need, and [the register](../../prove/register.toml) has their scripts."""
 INTRODUCTIONS = {
     "gate": "## The gate\n\n`just prove` runs these checks, which a release must pass. A name that ends in `-gate` is a shorter run of a long check.",
@@ -24,6 +26,8 @@ INTRODUCTIONS = {
 
 `just prove benchmarks` runs these measurements. They report figures, and have no goals to meet. A benchmark fails only on an error, such as a lost write
 or watch event. A figure is the median of all runs of one program, with the lowest and the highest value in brackets.
+A figure without brackets is from one run, or was the same in all runs. If a row names several commits, its runs all measured one program:
+those commits differ only in documentation, tests or tooling.
 [Figures](../figures.md) describes the machine. Steal time is the share of CPU time that the host kept from that virtual machine.""",
 }
 
@@ -63,6 +67,8 @@ def row(part: Part, runs: list[Run], results: dict[str, str]) -> list[str]:
     if not runs:
         return [claim(part), "Not run yet.", "", command]
     result = results.get(part.name) or merge_texts([run.result for run in runs if run.result])
+    if part.rounded:
+        result = re.sub(NUMBER, lambda number: rounded(float(number[0].replace(",", ""))), result)
     last = runs[-1]
     duration = f"{last.seconds} s" if last.seconds < 120 else f"{round(last.seconds / 60)} min"
     return [claim(part), outcome(part, runs, result), f"{commits(runs)} ({last.date})", f"{command} ({duration})"]

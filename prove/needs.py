@@ -110,7 +110,7 @@ class Provider:
         for command in commands:
             shell.run(command, self.root, self.environment, log, BUILD_MINUTES_MAX)
         if need.variable and not self.location(need).exists():
-            raise Failure(f"{need.variable} names nothing that exists")
+            raise Failure(f"{need.variable} names {self.location(need)}, which does not exist")
         directory = self.location(need) if need.variable else self.tools / "bin"
         if missing := [name for name in need.files if not (directory / name).exists()]:
             raise Failure(f"{', '.join(missing)} not found")

@@ -33,6 +33,14 @@ class Run:
     # Measured only for benchmarks.
     stolen_percent: float | None = None
 
+    def __post_init__(self) -> None:
+        types = {"commit": str, "date": str, "seconds": int, "failure": str, "result": str, "tables": list, "data": dict}
+        for name, expected in types.items():
+            if not isinstance(getattr(self, name), expected):
+                raise TypeError(f"`{name}` is not of type {expected.__name__}")
+        if not isinstance(self.stolen_percent, int | float | None):
+            raise TypeError("`stolen_percent` is not a number")
+
     def to_json(self) -> dict[str, Any]:
         return {key: value for key, value in asdict(self).items() if value not in (None, [], {})}
 
@@ -54,10 +62,15 @@ def file_of(part: Part) -> str:
 
 
 def read(path: Path) -> Records:
+    """A benchmark has no file until its first run. Any other lack of records is damage, and would erase results from the pages."""
     if not path.exists():
+        if path.match(CHECKS):
+            raise Failure(f"{path} is missing; restore it from git")
         return {}
     try:
         content = json.loads(path.read_text(), object_pairs_hook=without_repeats)
+        if not content or not all(content.values()):
+            raise ValueError("the recorded runs are missing")
         return {name: [Run(**fields) for fields in runs] for name, runs in content.items()}
     except (AttributeError, TypeError, ValueError) as error:
         raise Failure(f"{path}: {error}; restore it from git") from error

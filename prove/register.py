@@ -70,6 +70,7 @@ class Part:
     section_lines: str = r"^\|"
     simulation: bool = False
     reproducible: bool = False
+    rounded: bool = False
 
     @property
     def is_benchmark(self) -> bool:
@@ -89,6 +90,8 @@ def expand(value: Any, words: dict[str, str]) -> Any:
 
 def parse_part(table: dict[str, Any], each: str, needs: dict[str, Need], topics: dict[str, str]) -> Part:
     words = {"{each}": each, "{size}": str(table.get("size", ""))}
+    if isinstance(table.get("each"), dict):
+        words["{description}"] = table["each"][each]
     keys = {key: expand(value, words) for key, value in table.items() if key not in ("each", "size", "gate")}
     keys["needs"] = [needs[name] for name in keys.get("needs", [])]
     keys["result"] = [Finding(**finding) for finding in keys.get("result", [])]
@@ -113,6 +116,14 @@ def parse_variants(table: dict[str, Any], needs: dict[str, Need], topics: dict[s
                 raise ValueError("a part with `gate` cannot have pages: the short run would overwrite them")
             parts.append(replace(short, name=f"{short.name}-gate", tier="gate", groups=[], section=""))
     return parts
+
+
+def find_root(start: Path) -> Path:
+    """The nearest directory that has the register. Git is not asked, because a source archive is no repository."""
+    for directory in (start, *start.parents):
+        if (directory / REGISTER).exists():
+            return directory
+    raise Failure(f"{REGISTER} not found; run this command in Synod's source tree")
 
 
 def load(root: Path) -> list[Part]:

@@ -12,6 +12,8 @@ from .needs import Provider, is_prebuilt
 from .records import Run
 from .register import Failure, Part
 
+NOT_WRITTEN = "the command did not write"
+
 
 def modified(page: Path) -> int:
     return page.stat().st_mtime_ns if page.exists() else 0
@@ -27,6 +29,9 @@ def restore(contents: dict[Path, bytes | None]) -> None:
 
 def report_failure(part: Part, reason: str, log: Path) -> None:
     tail = [f"    {line}" for line in log.read_text(errors="replace").splitlines()[-15:]]
+    if reason.startswith(NOT_WRITTEN):
+        # The output may quote the old page, which says nothing about this run.
+        tail = []
     print(*tail, f"{part.name}: FAILED: {reason}", sep="\n", flush=True)
 
 
@@ -34,6 +39,8 @@ class Runner:
     """One run, on the code as it was at the start: builds are not repeated."""
 
     def __init__(self, root: Path, parts: list[Part]) -> None:
+        if not (root / ".git").exists():
+            raise Failure("a result belongs to a commit, so parts run only in a git clone; --list, --index and --reproduce need none")
         self.root = root
         self.parts = parts
         self.commit = checkout.code_commit(root)
@@ -41,6 +48,7 @@ class Runner:
         self.records = records.load(root, parts)
         self.provider = Provider(root)
         self.providing = threading.Lock()
+        self.simulations_yield = False
 
     def is_trial(self, part: Part) -> bool:
         """A trial tests something other than a commit, so it leaves no record."""
@@ -57,6 +65,7 @@ class Runner:
         """Returns those that failed. Simulations use the CPU time that other parts leave; benchmarks run last, alone."""
         benchmarks = [part for part in parts if part.is_benchmark]
         checks = [part for part in parts if not part.is_benchmark]
+        self.simulations_yield = any(not part.simulation for part in checks)
         with ThreadPoolExecutor(os.cpu_count()) as pool:
             try:
                 simulations = {part.name: pool.submit(self.run, part) for part in checks if part.simulation}
@@ -116,7 +125,7 @@ class Runner:
         command = part.command
         minutes = part.minutes
         if part.simulation:
-            command, minutes = shell.on_spare_cpu(command, minutes)
+            command, minutes = shell.as_simulation(command, minutes, has_lowest_priority=self.simulations_yield)
         data = self.provider.logs / f"{part.name}.json"
         data.unlink(missing_ok=True)
         written_before = {page: modified(self.root / page) for page in part.pages}
@@ -133,6 +142,10 @@ class Runner:
         run.seconds = round(time.monotonic() - began)
         if part.is_benchmark:
             run.stolen_percent = host.ticks().stolen_percent_since(ticks)
+        if stale := [page for page in part.pages if modified(self.root / page) <= written_before[page]]:
+            # The output may quote an old page, so no result is taken from it.
+            run.failure = run.failure or f"{NOT_WRITTEN} {', '.join(stale)}"
+            return run
 
         text = log.read_bytes()[offset:].decode(errors="replace")
         text = text.replace(str(self.provider.target), "target").replace(f"{self.root}/", "")
@@ -142,12 +155,12 @@ class Runner:
         try:
             if data.exists():
                 run.data = json.loads(data.read_text())
-            self.verify(part, run, text, written_before)
+            self.verify(part, run, text)
         except (Failure, json.JSONDecodeError) as failure:
             run.failure = run.failure or str(failure)
         return run
 
-    def verify(self, part: Part, run: Run, text: str, written_before: dict[str, int]) -> None:
+    def verify(self, part: Part, run: Run, text: str) -> None:
         """A command that exits with status 0 must also show that it has done its work."""
         for finding in part.result:
             output.check(finding, text)
@@ -155,5 +168,3 @@ class Runner:
             raise Failure("the command gave no result")
         if part.section and not run.tables:
             raise Failure(f"the output has no lines for {part.section}")
-        if stale := [page for page in part.pages if modified(self.root / page) <= written_before[page]]:
-            raise Failure(f"the command did not write {', '.join(stale)}")

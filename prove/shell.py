@@ -20,11 +20,12 @@ WAITING_MINUTES_MAX = 24 * 60
 interrupted = threading.Event()
 
 
-def on_spare_cpu(command: str, minutes: float) -> tuple[str, float]:
-    """The command at the lowest priority and limited in CPU time, and its limit in real time."""
-    # With autogroups, Linux weighs whole sessions against each other.
-    lowering = "renice 19 $$ >/dev/null; { echo 19 >/proc/self/autogroup; } 2>/dev/null || true"
-    return f"{lowering}; ulimit -t {math.ceil(minutes * 60)}\n{command}", WAITING_MINUTES_MAX
+def as_simulation(command: str, minutes: float, has_lowest_priority: bool) -> tuple[str, float]:
+    """The command with a limit on its CPU time, and its limit in real time."""
+    if has_lowest_priority:
+        # With autogroups, Linux weighs whole sessions against each other.
+        command = "renice 19 $$ >/dev/null; { echo 19 >/proc/self/autogroup; } 2>/dev/null || true\n" + command
+    return f"ulimit -t {math.ceil(minutes * 60)}\n{command}", WAITING_MINUTES_MAX
 
 
 def stop(process: subprocess.Popen[bytes]) -> None:

@@ -6,7 +6,6 @@ import unittest
 from pathlib import Path
 
 from prove import output, pages, records, register
-from prove.checkout import git
 
 ROOT = Path(__file__).resolve().parents[2]
 PARTS = register.load(ROOT)
@@ -40,8 +39,10 @@ class RegisterTest(unittest.TestCase):
                     self.assertTrue((ROOT / path).exists(), path)
 
     def test_parts_that_the_manual_cites_exist(self) -> None:
-        cited = git(ROOT, "grep", "-ohE", "`just prove( [a-z][a-z0-9.-]*)+`").replace("`", "").splitlines()
-        register.select(PARTS, [name for command in cited for name in command.split()[2:]])
+        trees = ["bench", "cli", "consensus", "docs", "examples", "lab", "prove", "store", "testdata"]
+        files = [*ROOT.glob("*.md"), *(path for tree in trees for path in (ROOT / tree).rglob("*") if path.is_file())]
+        cited = [names for file in files for names in re.findall(rb"`just prove((?: [a-z][a-z0-9.-]*)+)`", file.read_bytes())]
+        self.assertTrue(register.select(PARTS, b"".join(cited).decode().split()))
 
     def test_an_error_fails_a_benchmark(self) -> None:
         lines = {

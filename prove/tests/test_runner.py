@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -16,6 +17,7 @@ from prove.records import CHECKS
 from prove.register import REGISTER
 
 PAGE = "docs/evidence/page.txt"
+EARLIER = '{"earlier": [{"commit": "0", "date": "2020-01-01", "seconds": 1, "failure": ""}]}'
 NEEDS = """
 [topics]
 all = "Everything"
@@ -51,6 +53,7 @@ class RunnerTest(unittest.TestCase):
         for key, value in {"user.name": "Test", "user.email": "test@localhost", "commit.gpgSign": "false"}.items():
             git(self.root, "config", key, value)
         self.write(".gitignore", "target")
+        self.write(CHECKS, EARLIER)
         for page in (PAGE, *PAGES):
             self.write(page, "old\n")
 
@@ -147,9 +150,11 @@ class RunnerTest(unittest.TestCase):
             part("endless", "while :; do :; done", simulation=True, minutes=0.01),
         )
         self.prove(1, "all")
-        self.assertIn("3 succeeded, 0 had succeeded before, 1 failed endless", self.output)
+        self.assertIn("3 succeeded, 0 had succeeded before, 1 failed: endless", self.output)
         self.assertIn("limit of CPU time", self.output)
         self.assertEqual(self.read("target/simulated"), "got 19\n")
+        self.prove(0, "--again", "sim", "speed")
+        self.assertEqual(self.read("target/simulated"), f"got {os.nice(0)}\n", "no other check needs the CPU")
 
     def test_an_interruption_stops_simulations(self) -> None:
         self.commit(part("a", "echo $$ >target/pid; sleep 0.5; kill $PPID; exec sleep 600", simulation=True))
@@ -178,8 +183,8 @@ class RunnerTest(unittest.TestCase):
         self.commit(part("alone", needs=["build", "peer"]), part("{each}", each=["x", "y"], needs=["broken"]))
         self.assertEqual(self.prove(1), ["broken"])
         self.assertIn("needs peer: PEER is not set; PEER names", self.output)
-        self.assertIn("3 failed alone x y", self.output)
-        self.assertFalse((self.root / CHECKS).exists())
+        self.assertIn("3 failed: alone, x, y", self.output)
+        self.assertEqual(self.read(CHECKS), EARLIER)
 
     def test_a_peer_of_another_version_is_refused(self) -> None:
         self.commit(part("a", needs=["peer"]))
@@ -197,6 +202,8 @@ class RunnerTest(unittest.TestCase):
     def test_a_prebuilt_program_leaves_no_record_and_no_page(self) -> None:
         self.commit(part("a", f'"$PROGRAM" got 3 | tee {PAGE}', needs=["build"], pages=[PAGE]))
         self.assertEqual(self.prove(0, PROGRAM="/bin/echo"), ["a"])
+        self.prove(1, PROGRAM="/no/program")
+        self.assertIn("PROGRAM names /no/program, which does not exist", self.output)
         self.assertEqual(git(self.root, "status", "--porcelain"), "")
 
     def test_uncommitted_code_leaves_no_record_and_no_page(self) -> None:
@@ -211,7 +218,7 @@ class RunnerTest(unittest.TestCase):
             self.commit(part("a", command))
             self.prove(1)
             self.assertIn("the code changed during the run", self.output)
-            self.assertFalse((self.root / CHECKS).exists())
+            self.assertEqual(self.read(CHECKS), EARLIER)
 
     def test_an_interrupted_run_stops_its_command_and_keeps_earlier_results(self) -> None:
         self.commit(part("a"), part("b", "echo $$ >target/pid; sleep 0.5; kill $PPID; exec sleep 60"))
@@ -244,6 +251,37 @@ class RunnerTest(unittest.TestCase):
             self.write(CHECKS, records.replace(failure, merged))
             self.assertEqual(self.prove(1), [])
             self.assertIn("restore it from git", self.output)
+
+    def test_missing_or_damaged_records_are_refused(self) -> None:
+        self.commit(part("a"), part("b", tier="benchmarks"))
+        for path, text in [(CHECKS, "{}"), (CHECKS, EARLIER.replace(": 1,", ': "x",')), ("docs/evidence/figures/b.json", "{}")]:
+            self.write(path, text)
+            self.prove(1, "--index")
+            self.assertRegex(self.output, f"{path}: .*; restore it from git")
+            (self.root / path).unlink()
+            self.write(CHECKS, EARLIER)
+        (self.root / CHECKS).unlink()
+        self.prove(1, "--index")
+        self.assertIn("results.json is missing; restore it from git", self.output)
+
+    def test_an_old_page_gives_no_result(self) -> None:
+        self.write(PAGE, "got 42\n")
+        self.commit(part("a", f"cat {PAGE}", pages=[PAGE]))
+        self.prove(1)
+        self.assertNotIn("got 42", self.output + self.read(CHECKS))
+
+    def test_a_source_archive_lists_renders_and_reproduces(self) -> None:
+        self.commit(part("a", f"echo old >{PAGE}", pages=[PAGE], reproducible=True))
+        shutil.rmtree(self.root / ".git")
+        for flag in ("--list", "--index", "--reproduce"):
+            self.prove(0, flag)
+        self.assertEqual(self.prove(1), [])
+        self.assertIn("only in a git clone", self.output)
+
+    def test_the_index_has_descriptions_and_rounded_figures(self) -> None:
+        self.commit(part("{each}", "echo got 370672", each={"a": "red"}, claim="It is {description}.", rounded=True))
+        self.prove(0, "a")
+        self.assertIn("| It is red. | **Passed.** It got 371,000 apples.", self.read(INDEX))
 
     def test_a_register_with_a_byte_order_mark_is_read(self) -> None:
         self.commit(part("a"))
