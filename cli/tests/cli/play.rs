@@ -1,7 +1,7 @@
 //! The playground in a real browser, and its server's guards.
 
 use std::fs;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use serde_json::json;
 
@@ -37,13 +37,18 @@ impl Playground {
     }
 }
 
-/// The digest that `synod simulate script` gives this script.
-fn replayed(protocol: &str, script: &str) -> String {
+/// Runs `synod simulate script` on a file with this text.
+fn simulate_script(protocol: &str, script: &str) -> Output {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("game.trace");
     fs::write(&file, script).expect("a file");
     let output = Command::new(SYNOD).args(["simulate", "script", "--protocol", protocol]).arg(&file).output();
-    let output = output.expect("synod runs");
+    output.expect("synod runs")
+}
+
+/// The digest that `synod simulate script` gives this script.
+fn replayed(protocol: &str, script: &str) -> String {
+    let output = simulate_script(protocol, script);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
     errors.split("trace hash ").nth(1).expect("a hash").trim().to_owned()
@@ -57,7 +62,19 @@ fn visit(width: u32, height: u32) -> Option<(Playground, Browser)> {
     Some((Playground::start(), Browser::start(width, height)))
 }
 
-const SETTLED: &str = "queue.then(() => game.at === game.lines.length && !$('problem').textContent)";
+const SETTLED: &str = "queue.then(() => game.at === game.lines.length && !$('problem').textContent && !$('violation').textContent)";
+
+/// The text of the first element that matches the selector, once the page is idle. A hidden element has no text.
+fn text_of(browser: &mut Browser, selector: &str) -> String {
+    let element = format!("document.querySelector({})", json!(selector));
+    let text = browser.eval(&format!("queue.then(() => {element}.offsetWidth ? {element}.textContent : '')"));
+    text.as_str().expect("a text").trim().to_owned()
+}
+
+/// Does what "Open script" does after the user has chosen a file with this text.
+fn open_file(browser: &mut Browser, script: &str) {
+    browser.eval(&format!("openFile({}).then(() => true)", json!(script)));
+}
 
 /// A visitor finds the leader, cuts it off, sees the logs differ and agree again, goes back in time, and passes the
 /// game on by its address; `synod simulate script` sees the same run.
@@ -164,6 +181,7 @@ fn a_failed_run_opens_before_its_violation() {
         evidence.as_str().is_some_and(|text| !text.is_empty() && reported.contains(text)),
         "{evidence}\n{reported}"
     );
+    assert!(text_of(&mut browser, ".why p").starts_with("This step violates a property"));
     assert_eq!(browser.eval("$('step').disabled && $('run').disabled"), json!(true));
     for _ in 0..2 {
         browser.click("#back", "");
@@ -179,6 +197,99 @@ fn a_failed_run_opens_before_its_violation() {
     browser.until(SETTLED);
     browser.click("#rerun", "");
     browser.until("queue.then(() => game.film && game.at === game.lines.length - 1)");
+}
+
+/// A counter-example in the format of the search: the old leader n1 serves a stale read.
+const STALE_READ: &str = "\
+# protocol: raft
+# A stale read.
+cluster 3 election_timeout=1s election_jitter=0s heartbeat=500ms clock_drift_max=0s lease_reads=on mutant=lease-by-old-clock
+timeout n1
+settle
+timeout n1
+settle
+
+# <b>n2</b> replaces n1.
+partition n1 / n2 n3
+timeout n2
+settle
+submit n2 a
+settle
+
+# A client reads at n1.
+read n1
+";
+
+/// An opened counter-example selects its protocol, names its mutant, and shows its comments. The violation is shown on
+/// the violating step only.
+#[test]
+fn a_counter_example_explains_itself() {
+    let Some((playground, mut browser)) = visit(1280, 800) else { return };
+    browser.open(&format!("{}/#protocol=pbft", playground.address));
+    browser.until("stage.frame && game.protocol === 'pbft'");
+    open_file(&mut browser, STALE_READ);
+    assert_eq!(browser.eval("$('protocol').value"), json!("raft"));
+    let violation = text_of(&mut browser, "#violation");
+    assert!(violation.contains("linearizable reads is violated"), "{violation}");
+    assert_eq!(text_of(&mut browser, "#comment"), "A client reads at n1.");
+    browser.click("#steps [aria-current] button", "Why?");
+    let why = text_of(&mut browser, ".why");
+    assert!(why.starts_with("This step violates a property") && !why.contains("it is linearizable"), "{why}");
+
+    browser.click("#back", "");
+    assert_eq!(text_of(&mut browser, "#violation"), "");
+    assert_eq!(text_of(&mut browser, "#problem"), "");
+    assert_eq!(text_of(&mut browser, "#comment"), "<b>n2</b> replaces n1.");
+    browser.click("#step", "");
+    assert_eq!(text_of(&mut browser, "#violation"), violation);
+    browser.click("#first", "");
+    assert_eq!(text_of(&mut browser, "#comment"), "A stale read.");
+    assert!(text_of(&mut browser, "#mutant").contains("lease-by-old-clock"));
+
+    // Stopping a run keeps the rest of the script.
+    let length = browser.eval("game.lines.length");
+    browser.eval(
+        "(() => { const running = run(); stop(); return running.then(() => queue).then(() => true); })()",
+    );
+    assert_eq!(browser.eval("game.lines.length"), length);
+
+    browser.click("#new", "");
+    assert_eq!(text_of(&mut browser, "#mutant"), "");
+    assert_eq!(text_of(&mut browser, "#comment"), "");
+}
+
+/// Only an error in the `cluster` line of a file suggests that the wrong protocol is selected.
+#[test]
+fn a_file_for_another_protocol_gets_a_hint() {
+    let Some((playground, mut browser)) = visit(1280, 800) else { return };
+    browser.open(&format!("{}/#protocol=pbft", playground.address));
+    browser.until("stage.frame && game.protocol === 'pbft'");
+    open_file(&mut browser, "# protocol: zab\ncluster 4 append_bytes_max=1\n");
+    let problem = text_of(&mut browser, "#problem");
+    assert!(problem.contains("no such option") && problem.contains("selected protocol, pbft"), "{problem}");
+    open_file(&mut browser, "cluster 4\njump\n");
+    let problem = text_of(&mut browser, "#problem");
+    assert!(problem.contains("`jump`") && !problem.contains("selected protocol"), "{problem}");
+}
+
+/// A byte order mark and CRLF line ends change neither the output nor the trace hash.
+#[test]
+fn a_script_from_windows_is_replayed() {
+    let script = "# An election.\ncluster 3\n\ntimeout n1\nsettle\n";
+    let clean = simulate_script("raft", script);
+    assert!(clean.status.success(), "{clean:?}");
+    let from_windows = format!("\u{feff}{}", script.replace('\n', "\r\n"));
+    assert_eq!(simulate_script("raft", &from_windows), clean);
+}
+
+#[test]
+fn a_script_without_commands_is_refused() {
+    for script in ["", "\u{feff}\r\n", "# Only a comment.\n"] {
+        let output = simulate_script("raft", script);
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{script:?}: {errors}");
+        assert!(errors.contains("game.trace: the script has no commands"), "{script:?}: {errors}");
+    }
 }
 
 /// One story of each protocol comes to its end, with the digest of `synod simulate script`.

@@ -1,5 +1,6 @@
 // The game: its state is a script and a place in it. A click appends a command; going back is a shorter script.
 const STEPS_AHEAD = 12, STEPS_SHOWN = 60, EXPANDED_MAX = 2000;
+const PROTOCOL_LINE = /^#[ \t]*protocol:[ \t]*(\S+)[ \t]*$/m;
 const game = { protocol: "raft", lines: [], at: 0, frames: new Map(), lesson: null, film: null, running: false, opened: new Set() };
 let contents = { protocols: [], chapters: [], run: false }, queue = Promise.resolve();
 
@@ -14,7 +15,7 @@ const parse = (script) => {
   for (const line of script.split(/\r\n?|\n/).map((line) => line.trim())) {
     // A golden trace says after each block what happened; that is computed here.
     effects = (effects || line === "---") && line !== "";
-    if (effects) continue;
+    if (effects || PROTOCOL_LINE.test(line)) continue;
     if (line.startsWith("#")) note += `${line.replace(/^#+\s*/, "")} `;
     else if (!line) { if (filled) block += 1; filled = false; }
     else {
@@ -27,6 +28,8 @@ const parse = (script) => {
   }
   return lines;
 };
+
+const isClusterLine = (line) => /^cluster(\s|$)/.test(line.text);
 
 /** The script as text: equal steps become one line, comments and blocks stay. */
 const write = (lines) => {
@@ -52,6 +55,9 @@ const play = async (count, known) => {
   if (!answer.ok) throw new Error(await answer.text());
   const played = await answer.json();
   played.frames.forEach((frame, i) => game.frames.set(played.first + i, frame));
+  // A violation belongs to its frame, so the page shows it on that step only.
+  const violating = played.error?.is_violation && game.frames.get(played.error.command);
+  if (violating) violating.violation = played.error.problem;
   return played.error;
 };
 
@@ -87,7 +93,7 @@ const append = async (...commands) => {
   game.lines.push(...commands.map((text) => ({ text, note: "", block })));
   const error = await play(game.lines.length, game.at);
   if (error) {
-    tell(`${game.lines[error.command - 1]?.text ?? ""}: ${error.problem}`);
+    if (!error.is_violation) tell(`${game.lines[error.command - 1]?.text ?? ""}: ${error.problem}`);
     game.lines.length = Math.max(game.at, commandsRun(error));
   }
   return !error;
@@ -111,6 +117,7 @@ const stop = () => { game.running = false; $("run").textContent = "Run"; };
 const run = async () => {
   if (game.running) return stop();
   game.running = true;
+  const scriptLength = game.lines.length;
   $("run").textContent = "Stop";
   while (game.running) {
     const began = performance.now();
@@ -122,10 +129,16 @@ const run = async () => {
     });
     await new Promise((done) => setTimeout(done, Math.max(0, pace() - (performance.now() - began))));
   }
-  if (!game.lesson && !game.film) inTurn(async () => { cutTail(); render(game.frames.get(game.at)); });
+  if (!game.lesson && !game.film) inTurn(async () => {
+    // Only the steps that were computed ahead are dropped. The rest of an opened script stays, and so does its violation.
+    if (game.at < scriptLength) return;
+    cutTail();
+    render(game.frames.get(game.at));
+  });
 };
 
-const open = (protocol, script, at, lesson = null) => {
+/** Begins a game from a script. `clusterHint` is added to an error in the script's `cluster` line. */
+const open = (protocol, script, at, lesson = null, clusterHint = "") => {
   stop();
   tell("");
   return inTurn(async () => {
@@ -134,14 +147,25 @@ const open = (protocol, script, at, lesson = null) => {
     $("protocol").value = protocol;
     $("size").value = /^cluster (\d)/.exec(game.lines[0]?.text)?.[1] ?? 3;
     $("about").textContent = contents.protocols.find((it) => it.name === protocol)?.about ?? "";
+    put("violation", "");
     const error = await play(game.lines.length, 0);
     if (error) {
-      tell(`Line “${game.lines[error.command - 1]?.text}”: ${error.problem}`);
+      const line = game.lines[error.command - 1];
+      const hint = line && isClusterLine(line) ? clusterHint : "";
+      if (!error.is_violation) tell(`Line “${line?.text}”: ${error.problem}${hint}`);
       game.lines.length = commandsRun(error);
     }
     if (game.lines.length) await go(at ?? game.lines.length);
     else throw new Error($("problem").textContent || "The script is empty: it begins with “cluster 3”.");
   });
+};
+
+/** Opens the text of a file under the protocol that it names, or else under the selected protocol. */
+const openFile = (script) => {
+  const named = PROTOCOL_LINE.exec(script)?.[1];
+  const isKnown = contents.protocols.some((protocol) => protocol.name === named);
+  const protocol = isKnown ? named : game.protocol;
+  return open(protocol, script, null, null, `. Check that the script was written for the selected protocol, ${protocol}.`);
 };
 
 /** Shows the end of a simulated run: before its last step, if that is a violation. */
@@ -236,7 +260,9 @@ const step = (line, number, frame) => {
   why.setAttribute("aria-expanded", isOpen);
   item.append(h("div", {}, h("button", { className: "command", title: `Go to step ${number}: ${line.text}`, onclick: () => { stop(); inTurn(() => go(number)); } }, `${number} ${line.text}`, line.text === "step" && frame ? h("small", {}, ` ${summary(frame)}`) : null), frame ? why : null));
   if (isOpen && frame) {
-    const reasons = frame.whys.slice(0, 6).map((it) => h("p", {}, h("b", {}, `${it.what}: `), `${it.because} `, h("cite", {}, `(${it.place})`)));
+    // The explanations assume correct code, so they can be false for a step that violates a property.
+    const violates = frame.violation || (game.film?.property && number === game.lines.length);
+    const reasons = violates ? [h("p", {}, "This step violates a property, so the usual explanations do not apply.")] : frame.whys.slice(0, 6).map((it) => h("p", {}, h("b", {}, `${it.what}: `), `${it.because} `, h("cite", {}, `(${it.place})`)));
     if (!reasons.length) reasons.push(h("p", {}, "Time passed, and nothing had to be sent or written."));
     item.append(h("div", { className: "why" }, ...reasons, frame.effects.length ? h("pre", { tabIndex: 0 }, frame.effects.join("\n")) : null));
   }
@@ -249,6 +275,25 @@ const steps = () => {
   refill($("steps"), shown.map((line, i) => step(line, first + i + 1, game.frames.get(first + i + 1))));
   const list = $("steps"), current = list.querySelector("[aria-current]");
   if (current) list.scrollTop = current.offsetTop - list.offsetTop - list.clientHeight / 2;
+};
+
+/** The comments of the current block. A block without comments continues the block before it. */
+const currentComment = () => {
+  const block = (game.lines[Math.min(game.at, game.lines.length) - 1] ?? game.lines[0]).block;
+  const told = game.lines.findLast((line) => line.note && line.block <= block)?.block;
+  return game.lines.filter((line) => line.block === told).map((line) => line.note).join(" ");
+};
+
+/** Shows what the script says about the current step: its mutant, its comment, and the violation. */
+const renderScript = (frame) => {
+  const cluster = game.lines.slice(0, game.at).findLast(isClusterLine);
+  const mutant = /\smutant=(\S+)/.exec(cluster?.text ?? "")?.[1];
+  $("mutant").hidden = !mutant;
+  put("mutant", mutant ? `This game runs the mutant “${mutant}”: ${game.protocol} with a deliberate bug. “Why?” describes the correct protocol.` : "");
+  // A lesson shows the comment in its own card.
+  $("comment").hidden = Boolean(game.lesson) || !game.lines.some((line) => line.note);
+  put("comment", currentComment());
+  put("violation", frame.violation ? `The game stops here: ${frame.violation}` : "");
 };
 
 const render = (frame) => {
@@ -265,21 +310,19 @@ const render = (frame) => {
   $("lies").hidden = !frame.told.length;
   $("told").replaceChildren(...frame.told.map((lie) => h("li", {}, h("b", {}, `${lie.from} told ${lie.to}: `), lie.said, h("br"), `instead of ${lie.truth}`)));
   const leaders = frame.nodes.filter((node) => node.leader === node.id).map((node) => node.id);
-  if (!game.running) put("said", `Step ${game.at}: ${game.lines[game.at - 1].text}. ${leaders.length ? `Leader: ${leaders.join(" and ")}.` : ""} ${frame.under_way} messages in flight.`);
+  if (!game.running) put("said", `Step ${game.at}: ${game.lines[game.at - 1].text}. ${leaders.length ? `Leader: ${leaders.join(" and ")}.` : ""} ${frame.under_way} ${frame.under_way === 1 ? "message" : "messages"} in flight.`);
   const { lesson, film } = game;
   $("film").hidden = !film;
   $("rerun").hidden = !contents.run || Boolean(film);
   for (const id of ["share", "save", "heal"]) $(id).hidden = Boolean(film);
   $("step").disabled = $("run").disabled = Boolean(film) && game.at >= game.lines.length;
   if (film) tellFilm(film);
+  renderScript(frame);
   $("lesson").hidden = !lesson;
   if (lesson) {
-    const block = (game.lines[Math.min(game.at, game.lines.length) - 1] ?? game.lines[0]).block;
     $("chapter").textContent = lesson.chapter;
     $("title").textContent = lesson.title;
-    // A paragraph without words of its own goes on with the one before.
-    const told = game.lines.findLast((line) => line.note && line.block <= block)?.block;
-    put("note", game.lines.filter((line) => line.block === told).map((line) => line.note).join(" "));
+    put("note", currentComment());
     $("question").textContent = lesson.question;
     $("on").disabled = game.at >= game.lines.length;
   }
@@ -364,7 +407,7 @@ const listen = () => {
     rerun: watch,
     load: () => {
       const input = h("input", { type: "file" });
-      input.onchange = async () => open(game.protocol, await input.files[0].text(), null);
+      input.onchange = async () => openFile(await input.files[0].text());
       input.click();
     },
     first: () => { stop(); inTurn(() => go(1)); },
