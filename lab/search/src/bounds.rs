@@ -34,6 +34,9 @@ pub struct Budget {
     pub elections: u8,
     /// Elections that start early, because the failure detector suspects the leader.
     pub early_elections: u8,
+    /// Election timeouts that only start an election. Its messages are then delivered one by one like all others, so
+    /// that elections can overlap, and votes can be late or lost.
+    pub timeouts: u8,
     /// Transfers of leadership.
     pub transfers: u8,
     /// Writes, each at a member that believes that it is the leader.
@@ -54,16 +57,19 @@ pub struct Budget {
     pub stalls: u8,
     /// Crashes, each followed by a restart from the disk.
     pub crashes: u8,
+    /// Times at which a link loses all its messages in flight, and then works again.
+    pub losses: u8,
     /// Messages that are set aside. Later messages overtake them, and they may arrive at any time or never.
     pub delays: u8,
 }
 
 impl Budget {
     /// Returns each number with the name of one such step, and of several.
-    fn kinds(&self) -> [(u8, &'static str, &'static str); 13] {
+    fn kinds(&self) -> [(u8, &'static str, &'static str); 15] {
         [
             (self.elections, "election", "elections"),
             (self.early_elections, "early election", "early elections"),
+            (self.timeouts, "election timeout", "election timeouts"),
             (self.transfers, "transfer of leadership", "transfers of leadership"),
             (self.writes, "write", "writes"),
             (self.reads, "read", "reads"),
@@ -74,6 +80,7 @@ impl Budget {
             (self.lapses, "unnoticed pause", "unnoticed pauses"),
             (self.stalls, "stalled disk", "stalled disks"),
             (self.crashes, "crash", "crashes"),
+            (self.losses, "broken connection", "broken connections"),
             (self.delays, "delayed message", "delayed messages"),
         ]
     }

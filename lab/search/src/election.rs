@@ -33,8 +33,7 @@ impl Election {
         elections
     }
 
-    /// Returns the elections of a new cluster. Its founders differ only by name, so `n1` is always the candidate, and
-    /// only the number of its voters is chosen.
+    /// Returns the elections of a new cluster. The candidate is `n1`, and only the number of its voters is chosen.
     pub(crate) fn first(founders: u64) -> Vec<Election> {
         let up_to = |last: u64| Election { candidate: NodeId(1), voters: (2..=last).map(NodeId).collect() };
         (1..=founders).map(up_to).collect()

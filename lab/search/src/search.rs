@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
 use foldhash::{HashMap, HashSet};
+use synod_core::NodeId;
 
 use crate::blackout;
 use crate::bounds::{Bounds, Budget};
@@ -83,9 +84,11 @@ impl<P: Searchable> Search<P> {
     fn run(&mut self, bounds: &Bounds, mutant: Option<&str>) -> Result<(), Failure> {
         let start =
             State { cluster: Cluster::new(bounds, mutant, None), budget: bounds.budget, schedule: None };
+        // The founders differ only by name, so `n1` always makes the first move.
         for election in Election::first(bounds.voters) {
             self.try_step(&start, Step::Elect(election))?;
         }
+        self.try_step(&start, Step::Timeout(NodeId(1)))?;
         while let Some(state) = self.queue.pop_front() {
             self.check_durability(&state)?;
             for step in Step::possible(&state.cluster, bounds.deliveries, state.budget) {
@@ -161,7 +164,8 @@ fn script_of<P: Searchable>(bounds: &Bounds, mutant: Option<&str>, failure: &Fai
 
     let Violation { property, detail } = &failure.violation;
     let name = P::NAME;
-    let heading = format!("# A schedule of {name} that violates the property \"{property}\".\n# {detail}\n");
+    let heading =
+        format!("# protocol: {name}\n# A schedule that violates the property \"{property}\".\n# {detail}\n");
     let script = Rc::new(RefCell::new(heading));
     let mut cluster = Cluster::<P>::new(bounds, mutant, Some(script.clone()));
     for step in steps {

@@ -22,12 +22,16 @@ pub(crate) enum Step {
     DeliverAll(Link),
     /// The message at this place among the delayed ones arrives.
     DeliverDelayed(usize, Reply),
+    /// All messages in flight on a link are lost.
+    Lose(Link),
     /// The oldest message on a link is set aside.
     Delay(Link),
     /// A candidate's timer expires. Messages in flight are lost, except for the delayed ones.
     Elect(Election),
     /// The same without the wait, after a hint of the failure detector.
     ElectEarly(Election),
+    /// The timer of a member that is not the leader expires. Its requests for votes stay in flight.
+    Timeout(NodeId),
     Transfer {
         leader: NodeId,
         successor: NodeId,
@@ -72,6 +76,7 @@ impl Step {
                     steps.push(Step::Deliver(link, Reply::Delayed));
                 }
             }
+            steps.push(Step::Lose(link));
             steps.push(Step::Delay(link));
         }
         for place in 0..cluster.delayed_links().len() {
@@ -94,6 +99,8 @@ impl Step {
                 for successor in cluster.ids().filter(|other| *other != id) {
                     steps.push(Step::Transfer { leader: id, successor });
                 }
+            } else {
+                steps.push(Step::Timeout(id));
             }
             if member.is_leader() && budget.changes + budget.double_changes > 0 {
                 for changes in membership_changes(cluster, id) {
@@ -126,8 +133,10 @@ impl Step {
             | Step::Blackout(_) => {
                 return Some(budget);
             }
+            Step::Lose(_) => &mut budget.losses,
             Step::Elect(_) => &mut budget.elections,
             Step::ElectEarly(_) => &mut budget.early_elections,
+            Step::Timeout(_) => &mut budget.timeouts,
             Step::Transfer { .. } => &mut budget.transfers,
             Step::Write(_) => &mut budget.writes,
             Step::Read(_) => &mut budget.reads,
@@ -157,8 +166,9 @@ impl Step {
             }
             Step::Elect(election) => return election.run_after_timeout(cluster),
             Step::ElectEarly(election) => return election.run_early(cluster),
-            Step::Heartbeat(leader) => return cluster.time_out(*leader),
+            Step::Heartbeat(id) | Step::Timeout(id) => return cluster.time_out(*id),
             Step::DeliverAll(link) => cluster.exchange_until_quiet(*link),
+            Step::Lose(link) => cluster.lose(*link),
             Step::Delay(link) => cluster.delay(*link),
             Step::Transfer { leader, successor } => cluster.transfer(*leader, *successor),
             Step::Write(id) => cluster.write(*id),
@@ -215,6 +225,7 @@ impl fmt::Display for Step {
             Step::Delay(Link { from, to }) => {
                 write!(f, "The next message from {from:?} to {to:?} is delayed.")
             }
+            Step::Lose(Link { from, to }) => write!(f, "The messages from {from:?} to {to:?} are lost."),
             Step::Elect(election) => write!(f, "After a timeout, {election}."),
             Step::ElectEarly(election) => write!(f, "The leader is suspected, and {election}."),
             Step::Transfer { leader, successor } => {
@@ -224,6 +235,7 @@ impl fmt::Display for Step {
             Step::Read(id) | Step::ReadAtFollower(id) => write!(f, "A client reads at {id:?}."),
             Step::Reconfigure(id, _) => write!(f, "{id:?} is asked to change the members."),
             Step::Heartbeat(id) => write!(f, "The heartbeat timer of {id:?} expires."),
+            Step::Timeout(id) => write!(f, "The election timer of {id:?} expires."),
             Step::Lapse => write!(f, "An election timeout passes while no member runs."),
             Step::StallDisk(id) => write!(f, "The disk of {id:?} stops completing writes."),
             Step::ResumeDisk(id) => write!(f, "The disk of {id:?} completes its writes."),

@@ -158,6 +158,24 @@ fn each_property_finds_a_mutant() {
     assert_found::<MultiPaxos>(&select(MULTIPAXOS, &["accepts-below-promise"]));
 }
 
+/// Runs one search on one mutant of Raft or Multi-Paxos, to try bounds. Without the variable it tries a quick example.
+///
+/// `SYNOD_SEARCH="raft commit-old-term Replication" cargo test --workspace --test search one_mutant -- --nocapture`
+#[test]
+fn one_mutant() {
+    let choice = std::env::var("SYNOD_SEARCH").unwrap_or("raft vote-ignores-log Elections".to_owned());
+    let words: Vec<&str> = choice.split_whitespace().collect();
+    let [protocol, mutant, name] = words[..] else { panic!("SYNOD_SEARCH must be `PROTOCOL MUTANT SEARCH`") };
+    let Some(chosen) = Search::ALL.into_iter().find(|chosen| format!("{chosen:?}") == name) else {
+        panic!("there is no search {name}; the searches are {:?}", Search::ALL);
+    };
+    match protocol {
+        "raft" => assert_found::<Raft>(&[(mutant, By(chosen))]),
+        "multipaxos" => assert_found::<MultiPaxos>(&[(mutant, By(chosen))]),
+        _ => panic!("the search knows the protocols raft and multipaxos, but not {protocol}"),
+    }
+}
+
 /// The search finds all mutants of Raft that are within its reach.
 #[test]
 #[ignore = "long run: just prove"]

@@ -12,6 +12,9 @@ use synod_search::{Bounds, Budget, Deliveries};
 pub(crate) enum Search {
     Replication,
     Elections,
+    OverlappingElections,
+    LateVotes,
+    LateEntries,
     LongLog,
     Reordering,
     Disks,
@@ -24,14 +27,18 @@ pub(crate) enum Search {
     Transfer,
     SingleChanges,
     DoubleChange,
+    ReplacedChange,
     Growth,
     FiveVoters,
 }
 
 impl Search {
-    pub(crate) const ALL: [Search; 16] = [
+    pub(crate) const ALL: [Search; 20] = [
         Search::Replication,
         Search::Elections,
+        Search::OverlappingElections,
+        Search::LateVotes,
+        Search::LateEntries,
         Search::LongLog,
         Search::Reordering,
         Search::Disks,
@@ -44,6 +51,7 @@ impl Search {
         Search::Transfer,
         Search::SingleChanges,
         Search::DoubleChange,
+        Search::ReplacedChange,
         Search::Growth,
         Search::FiveVoters,
     ];
@@ -53,8 +61,11 @@ impl Search {
         match self {
             Search::Replication => "logs that are copied in part",
             Search::Elections => "repeated elections",
+            Search::OverlappingElections => "elections that overlap",
+            Search::LateVotes => "late votes",
+            Search::LateEntries => "late entries",
             Search::LongLog => "many writes in flight",
-            Search::Reordering => "messages out of order",
+            Search::Reordering => "late messages and a new leader",
             Search::Disks => "a crash before a sync",
             Search::SlowDisk => "entries replaced before a sync",
             Search::Reads => "reads at a leader",
@@ -65,6 +76,7 @@ impl Search {
             Search::Transfer => "leases and a transfer of leadership",
             Search::SingleChanges => "changes of one voter",
             Search::DoubleChange => "a change of two voters",
+            Search::ReplacedChange => "a change that a later leader replaces",
             Search::Growth => "a cluster that grows from one voter",
             Search::FiveVoters => "five voters",
         }
@@ -93,6 +105,19 @@ impl Search {
             Search::Elections => {
                 Bounds { options: no_pre_vote, budget: Budget { elections: 3, writes: 2, ..none }, ..plain }
             }
+            Search::OverlappingElections => Bounds {
+                options: no_pre_vote,
+                budget: Budget { timeouts: 3, writes: 1, losses: 1, ..none },
+                ..plain
+            },
+            Search::LateVotes => {
+                Bounds { options: no_pre_vote, budget: Budget { timeouts: 4, delays: 1, ..none }, ..plain }
+            }
+            Search::LateEntries => Bounds {
+                deliveries: Deliveries::Single,
+                budget: Budget { elections: 1, writes: 2, delays: 1, ..none },
+                ..plain
+            },
             Search::LongLog => Bounds {
                 deliveries: Deliveries::Single,
                 budget: Budget { elections: 1, writes: 4, ..none },
@@ -135,6 +160,9 @@ impl Search {
                 budget: Budget { elections: 2, writes: 1, double_changes: 1, ..none },
                 ..plain
             },
+            Search::ReplacedChange => {
+                Bounds { budget: Budget { elections: 3, writes: 1, double_changes: 1, ..none }, ..plain }
+            }
             Search::Growth => Bounds {
                 voters: 1,
                 has_spare: true,
