@@ -40,6 +40,7 @@ mod play;
 mod pow;
 mod primary_backup;
 mod proxy;
+mod quota_alarms;
 mod release_0_3;
 mod restore;
 #[cfg(feature = "lab")]

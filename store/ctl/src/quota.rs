@@ -10,7 +10,7 @@ use bytesize::ByteSize;
 use clap::{ArgGroup, Subcommand, value_parser};
 use synod_api::Method;
 use synod_api::synod as pb;
-use synod_kv::quota::PUT_OVERHEAD_BYTES;
+use synod_kv::quota::{PUT_OVERHEAD_BYTES, QuotaLimits, kubernetes};
 
 use crate::connection::Connection;
 use crate::errors::unless_supported;
@@ -68,6 +68,9 @@ pub(super) async fn run(connection: &Connection, command: &Quota) -> Result<Exit
         }
     };
     let answer: pb::QuotaResponse = answer.map_err(|error| unless_supported(error, "has no quotas"))?;
+    if matches!(command, Quota::Set { .. }) {
+        warn_if_unsafe(&answer.quotas);
+    }
     match (connection.format, command) {
         // All three methods have the same response.
         (Format::Json, _) => print::json(Method::QuotaList, &answer)?,
@@ -78,6 +81,15 @@ pub(super) async fn run(connection: &Connection, command: &Quota) -> Result<Exit
         (format, _) => print::say(&table(format, &answer.quotas)),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn warn_if_unsafe(quotas: &[pb::Quota]) {
+    for quota in quotas {
+        let limits = QuotaLimits { bytes: quota.max_bytes as u64, keys: quota.max_keys as u64 };
+        if let Some(warning) = kubernetes::warning(&quota.prefix, limits) {
+            eprintln!("synod: warning: {warning}");
+        }
+    }
 }
 
 /// Quotas with their usage.

@@ -99,6 +99,13 @@ impl Leases {
     /// # Errors
     /// The ID 0, a time to live above the maximum, an ID that is taken: in this order.
     pub(crate) fn grant(&mut self, id: i64, ttl: i64) -> Result<(), OpError> {
+        self.check_grant(id, ttl)?;
+        self.insert(id, Lease { ttl, ..Lease::default() });
+        Ok(())
+    }
+
+    /// Checks whether a lease could be granted.
+    pub(crate) fn check_grant(&self, id: i64, ttl: i64) -> Result<(), OpError> {
         if id == 0 {
             return Err(OpError::LeaseNotFound);
         }
@@ -108,7 +115,6 @@ impl Leases {
         if self.leases.contains_key(&id) {
             return Err(OpError::LeaseExists);
         }
-        self.insert(id, Lease { ttl, ..Lease::default() });
         Ok(())
     }
 

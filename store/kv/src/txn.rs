@@ -46,6 +46,11 @@ pub(crate) fn put_cost(key: &[u8], value: &[u8]) -> u64 {
     PUT_COST_BYTES + key.len() as u64 + value.len() as u64
 }
 
+/// The most that the puts of a decided write can add to the store's size, for the quota.
+pub(crate) fn cost_of(writes: &Writes<'_>) -> u64 {
+    writes.puts.iter().map(|(key, value_bytes)| PUT_COST_BYTES + (key.len() + value_bytes) as u64).sum()
+}
+
 impl Put {
     /// The most that this can add to the store's size, for the quota.
     #[must_use]

@@ -494,6 +494,7 @@ fn start_tasks(settings: &Settings, node: &Handle, client_port: u16, ready: Read
         }
     });
     tasks.spawn(housekeeping::keep_quota(node.clone(), settings.upkeep.quota_bytes.unwrap_or(0)));
+    tasks.spawn(housekeeping::disarm_needless_alarms(node.clone()));
     tasks.spawn(housekeeping::compact(node.clone(), settings.upkeep.compaction));
     tasks
 }

@@ -363,6 +363,9 @@ impl<B: Backend> Service<B> {
 
     /// Proposes an operation as it is.
     async fn order(&self, client: ClientId, op: Op) -> Result<(i64, OpReply), Status> {
+        if self.would_raise_alarm(&op) {
+            Box::pin(self.refuse_without_alarm(&op)).await?;
+        }
         let pending = Pending::new(&self.metrics.proposals_pending);
         let outcome = self.backend.propose_for(client, op).await;
         drop(pending);

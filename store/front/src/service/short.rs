@@ -190,6 +190,7 @@ impl<B: Backend> Service<B> {
         };
         Ok(match () {
             () if needs_room(&op) || self.cold_operands(&op).is_some() => None,
+            () if self.would_raise_alarm(&op) => None,
             () if !who.is_known() => Some(Plan::Write(op, None)),
             // A refusal is final only after a read barrier.
             () => self.signed(&who, &op).ok().map(|signed| Plan::Write(signed, Some(Box::new((who, op))))),

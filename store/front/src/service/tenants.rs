@@ -7,7 +7,7 @@ use bytes::Bytes;
 use synod_api::synod as pb;
 use synod_kv::Store;
 use synod_kv::op::Op;
-use synod_kv::quota::{QUOTA_PREFIX_BYTES_MAX, Quota, QuotaLimits};
+use synod_kv::quota::{QUOTA_PREFIX_BYTES_MAX, Quota, QuotaLimits, kubernetes};
 
 use super::caller::Requester;
 use super::{Service, decode};
@@ -68,7 +68,21 @@ impl<B: Backend> Service<B> {
             max_keys = limits.keys,
             "changed a quota"
         );
+        if let Some(warning) = kubernetes::warning(prefix, limits) {
+            tracing::warn!(prefix = printable(prefix), "{warning}");
+        }
         Ok(())
+    }
+
+    /// Whether a write would raise the NOSPACE alarm if it were applied to this member's state.
+    pub(super) fn would_raise_alarm(&self, op: &Op) -> bool {
+        B::HAS_STORE && self.backend.store().read().would_raise_alarm(op)
+    }
+
+    /// Keeps such a write out of the log if it would fail anyway, for example at the quota of its prefix.
+    pub(super) async fn refuse_without_alarm(&self, op: &Op) -> Result<(), Status> {
+        self.read_barrier_if_any().await?;
+        Ok(self.backend.store().write().refuse_without_alarm(op)?)
     }
 
     fn quotas(&self, is_wanted: impl Fn(&&Quota) -> bool) -> pb::QuotaResponse {

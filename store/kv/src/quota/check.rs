@@ -17,6 +17,9 @@ pub(crate) struct Writes<'a> {
     pub(crate) deletes: Vec<&'a DeleteRange>,
 }
 
+/// Positions of accounts in the [`Ledger`].
+pub(crate) type Places = SmallVec<[usize; 4]>;
+
 fn room_for(key: &[u8], value_bytes: usize) -> u64 {
     (key.len() + value_bytes) as u64 + PUT_OVERHEAD_BYTES
 }
@@ -40,15 +43,24 @@ impl Ledger {
 
     /// Refuses a write that would exceed a quota, with the error that etcd's clients know for a full store.
     pub(crate) fn admit(&mut self, view: &View, writes: &Writes<'_>) -> Result<(), OpError> {
-        let mut places: SmallVec<[usize; 4]> =
-            writes.puts.iter().flat_map(|(key, _)| self.covering(key)).collect();
+        let places = self.exceeded_by(view, writes);
+        self.count_refusals(&places);
+        if places.is_empty() { Ok(()) } else { Err(OpError::NoSpace) }
+    }
+
+    /// The accounts that a write does not fit.
+    pub(crate) fn exceeded_by(&self, view: &View, writes: &Writes<'_>) -> Places {
+        let mut places: Places = writes.puts.iter().flat_map(|(key, _)| self.covering(key)).collect();
         places.sort_unstable();
         places.dedup();
         places.retain(|place| !self.accounts[*place].fits(view, writes));
-        for place in &places {
+        places
+    }
+
+    pub(crate) fn count_refusals(&mut self, places: &[usize]) {
+        for place in places {
             self.accounts[*place].quota.refusals += 1;
         }
-        if places.is_empty() { Ok(()) } else { Err(OpError::NoSpace) }
     }
 }
 

@@ -5,8 +5,10 @@
 //!
 //! Only the limits are stored. The usage follows from the versions: it is counted when a quota is set or a snapshot is
 //! read, and every write updates it (`ledger`). `check` decides whether a write fits.
+//! [`kubernetes`] warns of quotas that can stop a Kubernetes cluster.
 
 pub(crate) mod check;
+pub mod kubernetes;
 pub(crate) mod ledger;
 
 use std::collections::BTreeMap;

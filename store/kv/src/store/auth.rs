@@ -7,7 +7,7 @@ use super::Store;
 use crate::auth::tokens::Tokens;
 use crate::auth::{Auth, AuthOp, AuthState, Caller, Touch};
 use crate::error::OpError;
-use crate::op::{Op, OpReply, Signed};
+use crate::op::{Op, OpReply, Signed, Source};
 use crate::watch::WatchOwner;
 
 impl Store {
@@ -55,6 +55,18 @@ impl Store {
             true => Op::Signed(Box::new(Signed { caller: Caller::member(), op })),
             false => op,
         }
+    }
+
+    /// Checks the caller's permissions, and returns the operation without the caller's name.
+    pub(super) fn authorize<'a>(&self, op: &'a Op) -> Result<&'a Op, OpError> {
+        if let Op::Signed(signed) = op {
+            self.directory.judge(signed, &self.leases)?;
+            return Ok(&signed.op);
+        }
+        if self.directory.is_guarded && op.source() != Source::Members {
+            return Err(OpError::UserEmpty);
+        }
+        Ok(op)
     }
 
     pub(crate) fn change_auth(&mut self, change: &AuthOp) -> Result<OpReply, OpError> {

@@ -137,6 +137,7 @@ impl Store {
             }
         }
         self.alarms = state.alarms;
+        self.needless_alarm = None;
         self.members = state.members.into();
         if state
             .convergent

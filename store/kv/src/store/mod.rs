@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `machine` | the interface for the replica: commands in, snapshots out and in |
 //! | `plain` | the short way for puts that cannot be refused |
+//! | `needless_alarm` | writes that exceed the quota, but would store nothing |
 //! | `deferred` | work in small steps between commands; the revocation of leases |
 //! | `files` | long values: reading them ahead, reclaiming their space |
 //! | `once` | exactly-once requests |
@@ -35,6 +36,7 @@ mod import;
 mod machine;
 mod managed;
 mod merge;
+mod needless_alarm;
 mod once;
 mod plain;
 
@@ -57,8 +59,8 @@ use crate::mutants::Mutant;
 use crate::mvcc::{Change, Mvcc};
 use crate::once::{Answered, Clients};
 use crate::op::{
-    Alarm, AlarmAction, AlarmKind, MemberAttributes, Op, OpReply, Put, RangeReply, RangeRequest, Reply,
-    Source, Txn, TxnReply,
+    Alarm, AlarmAction, AlarmKind, MemberAttributes, Op, OpReply, Put, RangeReply, RangeRequest, Reply, Txn,
+    TxnReply,
 };
 use crate::prefetched::Prefetched;
 use crate::quota::Quota;
@@ -80,6 +82,8 @@ pub struct Store {
     pub(crate) mvcc: Mvcc,
     pub(crate) leases: Leases,
     pub(crate) alarms: BTreeSet<Alarm>,
+    /// The alarm that a write raised although it would not have filled the store. Not replicated.
+    needless_alarm: Option<Alarm>,
     pub(crate) members: Arc<BTreeMap<u64, MemberAttributes>>,
     pub(crate) quota: u64,
     pub(crate) applied: Index,
@@ -123,6 +127,7 @@ impl Store {
             mvcc: Mvcc::new(),
             leases: Leases::default(),
             alarms: BTreeSet::new(),
+            needless_alarm: None,
             members: Arc::default(),
             quota: QUOTA_BYTES_DEFAULT,
             applied: Index::ZERO,
@@ -163,16 +168,12 @@ impl Store {
 
     /// Applies an operation that the replica `origin` proposed.
     pub fn apply_op(&mut self, op: &Op, origin: NodeId, audience: Audience) -> Reply {
-        let op = match op {
-            Op::Once(once) => return self.apply_once(once, origin, audience),
-            Op::Signed(signed) => match self.directory.judge(signed, &self.leases) {
-                Ok(()) => &signed.op,
-                Err(error) => return self.reply(Err(error)),
-            },
-            op if self.directory.is_guarded && op.source() != Source::Members => {
-                return self.reply(Err(OpError::UserEmpty));
-            }
-            op => op,
+        if let Op::Once(once) = op {
+            return self.apply_once(once, origin, audience);
+        }
+        let op = match self.authorize(op) {
+            Ok(op) => op,
+            Err(error) => return self.reply(Err(error)),
         };
         // Commands in the log are not trusted: those that would break the store's invariants are refused here
         // again.
@@ -240,7 +241,9 @@ impl Store {
     fn admit(&mut self, op: &Op, origin: NodeId) -> Result<(), OpError> {
         self.check_alarms(op)?;
         if self.is_over_quota(op) {
-            self.alarms.insert(Alarm { member: origin.0, kind: AlarmKind::NoSpace });
+            let alarm = Alarm { member: origin.0, kind: AlarmKind::NoSpace };
+            self.alarms.insert(alarm);
+            self.needless_alarm = self.try_without_effect(op).is_err().then_some(alarm);
             return Err(OpError::NoSpace);
         }
         Ok(())
@@ -396,6 +399,9 @@ impl Store {
             AlarmAction::Activate(alarm) => (self.alarms.insert(alarm), alarm),
             AlarmAction::Deactivate(alarm) => (self.alarms.remove(&alarm), alarm),
         };
+        if self.needless_alarm == Some(alarm) {
+            self.needless_alarm = None;
+        }
         if changed { vec![alarm] } else { Vec::new() }
     }
 

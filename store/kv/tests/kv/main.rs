@@ -6,6 +6,7 @@ mod convergence;
 mod deferring;
 mod many_keys;
 mod model;
+mod needless_alarms;
 mod on_disk;
 mod repair;
 mod stories;

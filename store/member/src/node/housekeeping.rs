@@ -1,6 +1,6 @@
-//! Background tasks of a member: the quota and automatic compaction.
+//! Background tasks of a member: the quota, its alarm, and automatic compaction.
 //!
-//! Both propose commands as clients do, and retry after failures.
+//! All propose commands as clients do, and retry after failures.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use synod_core::NodeId;
 use synod_front::backend::Backend;
 use synod_front::outcome::Failure;
-use synod_kv::op::Op;
+use synod_kv::op::{AlarmAction, Op};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::Handle;
@@ -38,6 +38,36 @@ pub(crate) async fn keep_quota(node: Handle, bytes: u64) {
             return;
         }
     }
+}
+
+/// Disarms this member's NOSPACE alarm whenever a write has raised it that would not have filled the store.
+pub(crate) async fn disarm_needless_alarms(node: Handle) {
+    loop {
+        node.0.needless_alarm.notified().await;
+        loop {
+            match disarm_needless_alarm(&node).await {
+                Ok(()) => break,
+                Err(Failure::Stopped) => return,
+                Err(_) => sleep(RETRY).await,
+            }
+        }
+    }
+}
+
+async fn disarm_needless_alarm(node: &Handle) -> Result<(), Failure> {
+    // A member that replays its log meets alarms that were disarmed long ago.
+    match node.read_barrier().await {
+        Ok(()) | Err(Failure::Unsupported(_)) => {}
+        Err(failure) => return Err(failure),
+    }
+    let Some(alarm) = node.store().read().needless_alarm(node.identity().member) else { return Ok(()) };
+    let op = node.store().read().by_member(Op::Alarm(AlarmAction::Deactivate(alarm)));
+    if node.propose(op).await?.result.is_ok() {
+        tracing::info!(
+            "disarmed the NOSPACE alarm: the write that raised it would not have filled the store"
+        );
+    }
+    Ok(())
 }
 
 /// The interval of automatic compaction in revision mode.

@@ -44,7 +44,7 @@ use synod_front::options::Options;
 use synod_kv::op::Op;
 
 use synod_proxy::witness;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 use self::proposals::{Proposal, Proposals};
 use self::shared::Shared;
@@ -71,6 +71,7 @@ impl Handle {
             founders,
             stopping: watch::Sender::new(false),
             scrubbed: watch::Sender::new(0),
+            needless_alarm: Notify::new(),
             values_lost: 0.into(),
             wakers: Arc::default(),
             signer: OnceLock::new(),

@@ -97,6 +97,9 @@ impl Service for StoreService {
         if let Some(backup) = self.shared.backup.get() {
             backup.journal.end_batch(&store);
         }
+        if store.needless_alarm(self.shared.identity.member).is_some() {
+            self.shared.needless_alarm.notify_one();
+        }
         let hub = store.hub();
         let ready = if now >= self.wake_at { hub.take_ready() } else { Vec::new() };
         let is_wake_due = hub.is_ready();

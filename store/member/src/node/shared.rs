@@ -10,7 +10,7 @@ use synod_front::call::wakers::WatchWakers;
 use synod_front::contract::Contract;
 use synod_kv::Store;
 use synod_proxy::witness::signer::WitnessSigner;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::proposals::{Proposal, Proposals};
 
@@ -27,6 +27,8 @@ pub(crate) struct Shared {
     pub(crate) stopping: watch::Sender<bool>,
     /// The last compaction whose memory has been freed.
     pub(crate) scrubbed: watch::Sender<i64>,
+    /// Wakes the task that disarms a needless NOSPACE alarm of this member.
+    pub(crate) needless_alarm: Notify,
     /// Damaged values of which no member has supplied a copy.
     pub(crate) values_lost: AtomicU64,
     pub(crate) wakers: Arc<WatchWakers>,
