@@ -1,8 +1,10 @@
 //! Requests over a bad link: retries, hedging, and downloads that resume.
 //!
 //! An upload shows no progress, so a lost reply looks like a slow link. A late request is therefore not cancelled: a
-//! second one starts beside it, and the first reply counts. Every request is idempotent.
+//! second attempt starts beside it, and the first success counts. A failed attempt does not cancel the others, because a
+//! bucket may refuse one attempt just because another is in progress. Every request is idempotent.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,22 +89,35 @@ impl Client {
         Client { retry_for, ..self }
     }
 
+    /// Sends a request, and further attempts beside it while it is late. Fails when all attempts have failed.
     async fn hedged<'a, T>(&self, bytes: u64, send: impl Fn() -> Response<'a, T>) -> Result<T, Error> {
         let limit = REPLY_MAX + Duration::from_secs(bytes / SLOWEST_BYTES_PER_SECOND);
-        let (started, mut attempts) = (self.host.uptime(), FuturesUnordered::from_iter([send()]));
-        let attempts_max = if bytes < LARGE_BYTES { 4 } else { 2 };
+        let in_flight_max = if bytes < LARGE_BYTES { 4 } else { 2 };
+        let started = self.host.uptime();
+        let mut in_flight = FuturesUnordered::from_iter([send()]);
+        let mut hedges = 0;
+        let mut transient_error = None;
         loop {
-            if let Some(outcome) = timeout(&*self.host, HEDGE_AFTER / 2, attempts.next()).await.flatten() {
-                return outcome;
+            match timeout(&*self.host, HEDGE_AFTER / 2, in_flight.next()).await.flatten() {
+                None => {}
+                Some(Ok(reply)) => return Ok(reply),
+                // That an object is missing or damaged is an answer, which the other attempts would only repeat.
+                Some(Err(error)) if error.is_loss() => return Err(error),
+                // A permanent error may be no more than a conflict with another attempt, so a retry comes first.
+                Some(Err(error)) if in_flight.is_empty() => return Err(transient_error.unwrap_or(error)),
+                Some(Err(error)) if error.is_transient() => transient_error = Some(error),
+                Some(Err(_)) => {}
             }
             let waited = self.host.uptime() - started;
             if waited >= limit {
                 self.link.lock().uploads = [None; 2];
                 return Err(Error::Unavailable(format!("the bucket did not reply within {limit:?}")));
             }
-            let due = self.link.lock().hedge_after(bytes) * (1 << (attempts.len() - 1));
-            if attempts.len() < attempts_max && waited >= due {
-                attempts.push(send());
+            // The delay doubles with each hedge, also with a failed one: the bucket may be overloaded.
+            let due = self.link.lock().hedge_after(bytes) * (1 << hedges);
+            if in_flight.len() < in_flight_max && waited >= due {
+                in_flight.push(send());
+                hedges += 1;
             }
         }
     }
@@ -128,7 +143,14 @@ impl Client {
         let bytes = sealed.len() as u64;
         let attempt = async || {
             let started = self.host.uptime();
-            self.hedged(bytes, || self.storage.put(name, sealed.clone())).await?;
+            let is_first = Cell::new(true);
+            let send = || {
+                if is_first.replace(false) {
+                    return self.storage.put(name, sealed.clone());
+                }
+                self.put_again(name, sealed)
+            };
+            self.hedged(bytes, send).await?;
             let took = self.host.uptime() - started;
             self.link.lock().uploads[usize::from(bytes >= LARGE_BYTES)] = Some((bytes, took));
             Ok(())
@@ -138,6 +160,19 @@ impl Client {
             Err(Error::Bucket(_)) if self.size(name).await == Ok(bytes) => Ok(()),
             outcome => outcome,
         }
+    }
+
+    /// The hedge of an upload. A write-once bucket refuses it if the first attempt has arrived and only its reply was
+    /// lost. Finding the object then saves waiting for that reply until the time limit.
+    fn put_again<'a>(&'a self, name: &'a str, sealed: &'a Bytes) -> Response<'a, ()> {
+        Box::pin(async move {
+            let outcome = self.storage.put(name, sealed.clone()).await;
+            let is_refused = matches!(outcome, Err(Error::Bucket(_)));
+            if is_refused && self.storage.size(name).await == Ok(sealed.len() as u64) {
+                return Ok(());
+            }
+            outcome
+        })
     }
 
     pub(crate) async fn get(&self, name: &str) -> Result<Bytes, Error> {

@@ -20,7 +20,8 @@ impl From<object_store::Error> for Error {
             text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
         let transport = causes().find_map(|cause| cause.downcast_ref::<HttpError>()).map(HttpError::kind);
         match (status, transport) {
-            (Some(408 | 429 | 500 | 502..), _) => Error::Unavailable(text),
+            // WebDAV answers 423 while another upload of the object is in progress.
+            (Some(408 | 423 | 429 | 500 | 502..), _) => Error::Unavailable(text),
             (Some(400), _) if text.ends_with("RequestTimeout") => Error::Unavailable(text),
             (Some(_), _) | (_, Some(HttpErrorKind::InvalidRequest)) => Error::Bucket(text),
             _ if text.contains("invalid peer certificate") => Error::Bucket(format!(

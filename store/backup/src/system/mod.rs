@@ -7,6 +7,8 @@
 )]
 
 mod errors;
+#[cfg(test)]
+mod hedging_tests;
 mod location;
 mod provider;
 mod storage;
