@@ -241,11 +241,12 @@ async fn serve_http1<B: Backend>(
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(remote.clone());
         async {
-            if websocket::is_requested(front, &request) {
+            if let Some(method) = websocket::requested_method(front, &request) {
                 let mut request = request.map(drop);
                 let response = websocket::handshake(front, &mut request);
-                *upgrade.lock() =
-                    (response.status() == StatusCode::SWITCHING_PROTOCOLS).then(|| Box::new(request));
+                if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+                    *upgrade.lock() = Some((method, Box::new(request)));
+                }
                 return Ok(response);
             }
             let mut response = route(front, request).await;
@@ -271,9 +272,10 @@ async fn serve_http1<B: Backend>(
             return Ok(());
         }
     }
-    let Some(request) = upgrade.lock().take() else { return Ok(()) };
+    let Some((method, request)) = upgrade.lock().take() else { return Ok(()) };
+    let serving = Box::pin(websocket::serve(front, method, *request, stopping.clone()));
     tokio::select! {
-        ended = Box::pin(websocket::serve(front, *request)) => ended.map_err(|error| error.to_string()),
+        ended = serving => ended.map_err(|error| error.to_string()),
         () = drained(front, &mut stopping) => Ok(()),
     }
 }

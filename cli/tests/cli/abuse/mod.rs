@@ -4,7 +4,7 @@
 //! `frames` has the attacks of a single HTTP/2 client (resets, floods, bombs, windows, invalid streams), `crowds` those
 //! of many (connections, watchers that never read, large ranges). Memory is the kernel's peak value of the process, so
 //! that no short peak is missed. `resources` has the limits of file descriptors and of incomplete requests. `secrets`
-//! checks what a client learns without a login.
+//! checks what a client learns without a login. `unread` has clients that send and never read.
 
 mod crowds;
 mod frames;
@@ -12,4 +12,5 @@ mod good;
 #[cfg(target_os = "linux")]
 mod resources;
 mod secrets;
+mod unread;
 mod wire;

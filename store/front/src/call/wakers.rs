@@ -22,8 +22,9 @@ pub struct WatchWakers {
 enum Listener {
     /// Wakes the stream's handler.
     Handler(Arc<Notify>),
-    /// Wakes the connection that carries the stream.
-    Connection(ConnectionCall),
+    /// Wakes the connection that carries the stream. The handler only reads requests, and waits for room for their
+    /// replies.
+    Connection(ConnectionCall, Arc<Notify>),
 }
 
 impl Listener {
@@ -34,7 +35,7 @@ impl Listener {
                 woken.notify_one();
                 true
             }
-            Listener::Connection(place) => place.completions.push_ready((stream, place.call)),
+            Listener::Connection(place, _) => place.completions.push_ready((stream, place.call)),
         }
     }
 }
@@ -58,8 +59,16 @@ impl WatchWakers {
     /// Registers a stream whose connection takes the events itself.
     #[must_use]
     pub fn register_connection(self: &Arc<Self>, stream: StreamId, place: ConnectionCall) -> WatchWaker {
-        self.streams.write().insert(stream, Listener::Connection(place));
-        WatchWaker { wakers: self.clone(), stream, woken: Arc::default() }
+        let woken = Arc::new(Notify::new());
+        self.streams.write().insert(stream, Listener::Connection(place, woken.clone()));
+        WatchWaker { wakers: self.clone(), stream, woken }
+    }
+
+    /// Wakes the handler of a stream whose connection takes the events, because there is room for replies again.
+    pub fn wake_for_room(&self, stream: StreamId) {
+        if let Some(Listener::Connection(_, handler)) = self.streams.read().get(&stream) {
+            handler.notify_one();
+        }
     }
 
     /// Wakes these streams and ignores those that have ended. Returns the number of connections woken.
@@ -76,7 +85,8 @@ impl WatchWakers {
 }
 
 impl WatchWaker {
-    /// Waits for a wake-up, including one since the last wait. Never resolves if the connection takes the events.
+    /// Waits for a wake-up, including one since the last wait. If the connection takes the events, only
+    /// [`WatchWakers::wake_for_room`] ends the wait.
     pub async fn woken(&self) {
         self.woken.notified().await;
     }

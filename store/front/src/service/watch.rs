@@ -2,7 +2,8 @@
 //!
 //! The hub guarantees order and completeness: its outputs for a stream are sent in order, one response each, and the
 //! fragments of a response without others in between. The stream reads from the hub only what its client can receive;
-//! the hub limits the rest, and a watcher that falls behind catches up from the history.
+//! the hub limits the rest, and a watcher that falls behind catches up from the history. A client that does not read
+//! the replies to its requests is not read from either.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,10 +75,13 @@ impl<B: Backend> Service<B> {
         let opened = HubStream::open(self.backend.store());
         let stream = opened.id;
         if let Some(place) = outbox.lane.clone() {
-            let _rope = self.backend.wakers().register_connection(stream, place);
+            let waker = self.backend.wakers().register_connection(stream, place);
             while let Some(body) = inbox.next().await? {
                 self.obey(metadata, stream, decode(body)?).await?;
                 self.backend.wakers().wake([stream]);
+                while !self.has_room_for_replies(stream) {
+                    waker.woken().await;
+                }
             }
             // A client that has closed its side still gets events.
             return std::future::pending().await;
@@ -117,6 +121,10 @@ impl<B: Backend> Service<B> {
         }
     }
 
+    fn has_room_for_replies(&self, stream: StreamId) -> bool {
+        self.backend.store().write().hub().has_room_for_replies(stream)
+    }
+
     /// Passes some outputs of a stream to `put`; whether the hub has more.
     pub(crate) fn carry(
         &self,
@@ -137,6 +145,7 @@ impl<B: Backend> Service<B> {
         let mut bytes = 0;
         let mut store = self.backend.store().write();
         let hub = store.hub();
+        let was_full = !hub.has_room_for_replies(stream);
         let mut waits = false;
         while taken.len() < TAKEN_MAX && bytes < TAKEN_BYTES {
             waits = awaits_values(hub, stream, self.backend.wakers());
@@ -151,6 +160,9 @@ impl<B: Backend> Service<B> {
         }
         let (more, lagging) = (!waits && hub.has_more(stream), hub.is_lagging());
         drop(store);
+        if was_full {
+            self.backend.wakers().wake_for_room(stream);
+        }
         if lagging {
             self.backend.nudge();
         }

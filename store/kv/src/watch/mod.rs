@@ -38,7 +38,7 @@ pub use event::{EventBatch, Queued};
 pub use owners::WatchOwner;
 use spans::{GroupId, Span, Spans};
 use stream::{Stream, WatcherId};
-pub use stream::{StreamId, TAKEN_BACK, WATCH_QUEUE_BYTES_MAX, WatchOutput, WatchRefusal};
+pub use stream::{StreamId, TAKEN_BACK, WATCH_QUEUE_BYTES_MAX, WATCH_REPLIES_MAX, WatchOutput, WatchRefusal};
 
 use crate::error::OpError;
 use crate::mutants::Mutant;
@@ -309,7 +309,9 @@ impl Hub {
         for (id, watcher) in &mut self.watchers {
             let heard = std::mem::take(&mut watcher.heard);
             let current = matches!(watcher.state, State::Synced(_)) && watcher.next <= self.revision + 1;
-            if watcher.flags.progress_notify && current && !heard {
+            // A client that does not read would otherwise collect one notification in every round.
+            let has_room = self.streams[watcher.stream].has_room_for_replies();
+            if watcher.flags.progress_notify && current && !heard && has_room {
                 quiet.push((id, watcher.stream, watcher.watch_id));
             }
         }
@@ -357,6 +359,13 @@ impl Hub {
     #[must_use]
     pub fn has_more(&self, stream: StreamId) -> bool {
         self.streams.get(stream).is_some_and(|it| !it.is_empty())
+    }
+
+    /// Whether fewer than [`WATCH_REPLIES_MAX`] replies wait on a stream. If not, the server must stop reading its
+    /// requests.
+    #[must_use]
+    pub fn has_room_for_replies(&self, stream: StreamId) -> bool {
+        self.streams.get(stream).is_none_or(Stream::has_room_for_replies)
     }
 
     /// Whether [`Hub::take_ready`] may return a stream.

@@ -109,6 +109,9 @@ pub const TAKEN_BACK: &str = "synod: a reorganisation or a failover rolled back 
 /// empty queue accepts a batch of any size.
 pub const WATCH_QUEUE_BYTES_MAX: usize = 1 << 20;
 
+/// Messages other than events that wait on a watch stream; with more, the client's further requests are not read.
+pub const WATCH_REPLIES_MAX: usize = 1024;
+
 /// The overhead of a queued message, without its shared bytes.
 const ITEM_BYTES: usize = 64;
 
@@ -126,6 +129,8 @@ pub(super) struct Stream {
     queue: VecDeque<Item>,
     /// The size of the queue.
     pub(super) bytes: usize,
+    /// The number of queued messages that are not events.
+    replies: usize,
     /// The size of the largest batch since the queue was empty.
     pub(super) largest: usize,
     /// Whether the stream was reported to the server as ready.
@@ -146,7 +151,12 @@ impl Stream {
     }
 
     pub(super) fn push(&mut self, output: WatchOutput) {
+        self.replies += 1;
         self.queue.push_back(Item::Ready(output));
+    }
+
+    pub(super) fn has_room_for_replies(&self) -> bool {
+        self.replies < WATCH_REPLIES_MAX
     }
 
     pub(super) fn push_events(&mut self, watch_id: i64, fragment: bool, batch: Queued) {
@@ -173,7 +183,10 @@ impl Stream {
     /// dropped, and the message is the watcher's end.
     pub(super) fn pop(&mut self) -> Option<Result<WatchOutput, (i64, OpError)>> {
         let (watch_id, fragment, queued) = match self.queue.pop_front()? {
-            Item::Ready(output) => return Some(Ok(output)),
+            Item::Ready(output) => {
+                self.replies -= 1;
+                return Some(Ok(output));
+            }
             Item::Events { watch_id, fragment, batch } => (watch_id, fragment, batch),
         };
         self.is_being_read = false;
@@ -209,7 +222,10 @@ impl Stream {
                 self.bytes -= Stream::cost(batch);
                 false
             }
-            Item::Ready(WatchOutput::Progress { watch_id, .. }) => *watch_id != watcher,
+            Item::Ready(WatchOutput::Progress { watch_id, .. }) if *watch_id == watcher => {
+                self.replies -= 1;
+                false
+            }
             _ => true,
         });
     }
