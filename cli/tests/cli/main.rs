@@ -61,4 +61,5 @@ mod test_servers;
 mod tls;
 mod traces;
 mod transcripts;
+mod unix_clients;
 mod unix_peers;

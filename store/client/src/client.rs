@@ -18,20 +18,22 @@ use tokio::sync::mpsc;
 use crate::keep_alive::Pinger;
 use crate::response::{PREFIX, Response};
 use crate::transport::{self, Transport};
-use crate::{CallError, is_token_refusal, login};
+use crate::{CallError, ServerAddress, is_token_refusal, login};
 
 /// The receive window of the connection and of each stream: enough for a snapshot to fill a link between regions.
 const WINDOW: u32 = 16 << 20;
 /// The memory for small DATA frames that were read but not yet processed. A watch that catches up gets more of them at
 /// once than `h2` allows by default.
 const SMALL_FRAMES_BYTES_MAX: usize = 64 << 20;
+/// Bytes of a stream's requests that its server has not accepted; with more, the client ends the call.
+const UNSENT_BYTES_MAX: usize = 256 << 20;
 
 /// A connection for consecutive calls.
 ///
 /// It has no background task: it reads and writes only during a call, and dropping it closes the socket at once, which
 /// cancels a call on the server.
 pub struct Client {
-    endpoint: SocketAddr,
+    address: ServerAddress,
     /// `None` once it has ended.
     connection: Option<Box<Connection<BufWriter<Transport>>>>,
     requests: SendRequest<Bytes>,
@@ -47,9 +49,13 @@ impl Client {
     ///
     /// # Errors
     /// If no endpoint is reachable; [`CallError`] if the login fails.
-    pub async fn connect(endpoints: &[SocketAddr], metadata: Vec<(String, String)>) -> Result<Client> {
+    pub async fn connect(
+        endpoints: &[impl Into<ServerAddress> + Copy],
+        metadata: Vec<(String, String)>,
+    ) -> Result<Client> {
         let mut last = anyhow!("no endpoint is given");
         for &endpoint in endpoints {
+            let endpoint: ServerAddress = endpoint.into();
             let connecting = async {
                 let mut client = Client::new(endpoint, transport::open(endpoint).await?).await?;
                 client.token = login::log_in(&mut client).await?;
@@ -67,7 +73,7 @@ impl Client {
     ///
     /// # Errors
     /// If HTTP/2 cannot be started on the socket.
-    pub async fn new(endpoint: SocketAddr, socket: Transport) -> Result<Client> {
+    pub async fn new(endpoint: impl Into<ServerAddress>, socket: Transport) -> Result<Client> {
         let (requests, mut connection) = h2::client::Builder::new()
             .enable_push(false)
             .initial_window_size(WINDOW)
@@ -79,7 +85,7 @@ impl Client {
             .await?;
         let pings = connection.ping_pong().expect("a new connection has its handle for pings");
         Ok(Client {
-            endpoint,
+            address: endpoint.into(),
             connection: Some(Box::new(connection)),
             requests,
             pings,
@@ -89,10 +95,20 @@ impl Client {
         })
     }
 
-    /// The endpoint of this connection.
+    /// The address of this connection's server.
+    #[must_use]
+    pub fn address(&self) -> ServerAddress {
+        self.address
+    }
+
+    /// The TCP address of this connection's server.
+    ///
+    /// # Panics
+    /// If the connection is to a Unix socket.
     #[must_use]
     pub fn endpoint(&self) -> SocketAddr {
-        self.endpoint
+        let ServerAddress::Tcp(address) = self.address else { panic!("a Unix socket has no TCP address") };
+        address
     }
 
     /// The metadata of all requests.
@@ -168,7 +184,7 @@ impl Client {
     /// # Errors
     /// If the connection fails, or the body exceeds the [limit](Client::set_message_limit).
     pub async fn get(&mut self, path: &str) -> Result<(u16, Bytes)> {
-        let request = http::Request::get(format!("http://{}{path}", self.endpoint)).body(())?;
+        let request = http::Request::get(format!("http://{}{path}", self.address.authority())).body(())?;
         let (response, _) = self.requests.clone().send_request(request, true)?;
         let bytes_max = self.message_bytes_max;
         let reading = async {
@@ -200,11 +216,15 @@ impl Client {
             let (mut response, mut upload) = self.start(method)?;
             let (mut out, mut pinger) = (BytesMut::new(), Pinger::new());
             encode(request, &mut out);
+            // Fails if the server has ended the call; the response has the reason.
+            let _ = upload.send_data(out.split().freeze(), is_only_request);
             poll_fn(|context| {
                 more(context, &mut out);
-                if !out.is_empty() {
-                    // Fails if the server has ended the call; the response has the reason.
-                    let _ = upload.send_data(out.split().freeze(), is_only_request);
+                send_within_window(&mut upload, &mut out, context);
+                if out.len() > UNSENT_BYTES_MAX {
+                    return Poll::Ready(Err(CallError::Lost(anyhow!(
+                        "the server does not read its requests"
+                    ))));
                 }
                 let failure = self.poll_connection(context);
                 // A response that was received before the connection failed is valid.
@@ -239,7 +259,7 @@ impl Client {
 
     /// Opens a stream and queues its headers.
     fn start(&mut self, method: Method) -> Result<(Response, SendStream<Bytes>), CallError> {
-        let mut head = http::Request::post(format!("http://{}{}", self.endpoint, method.path()))
+        let mut head = http::Request::post(format!("http://{}{}", self.address.authority(), method.path()))
             .header("content-type", "application/grpc")
             .header("te", "trailers");
         for (name, value) in &self.metadata {
@@ -267,6 +287,20 @@ impl Client {
 /// Whether a streaming call takes one request only. Servers may wait for its end before they answer.
 fn has_one_request(method: Method) -> bool {
     method.shape() == Shape::ServerStream
+}
+
+/// Sends as much of `unsent` as flow control allows. `h2` would accept all of it, and buffer it without a limit.
+fn send_within_window(upload: &mut SendStream<Bytes>, unsent: &mut BytesMut, context: &mut Context<'_>) {
+    while !unsent.is_empty() {
+        upload.reserve_capacity(unsent.len());
+        let bytes = upload.capacity().min(unsent.len());
+        if bytes > 0 {
+            // Fails if the server has ended the call; the response has the reason.
+            let _ = upload.send_data(unsent.split_to(bytes).freeze(), false);
+        } else if !matches!(upload.poll_capacity(context), Poll::Ready(Some(Ok(_)))) {
+            return;
+        }
+    }
 }
 
 /// Appends a message with its prefix.

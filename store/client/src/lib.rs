@@ -5,6 +5,7 @@
 //!
 //! | file | what |
 //! |---|---|
+//! | `address` | [`ServerAddress`]: a TCP port or a Unix socket |
 //! | `client` | [`Client`]: unary and streaming calls on one connection |
 //! | `response` | reads the messages and the status of a response |
 //! | `error` | [`CallError`], and the server errors that callers act on |
@@ -12,6 +13,7 @@
 //! | `keep_alive` | detects dead and frozen servers |
 //! | `login` | the users of this process, and their tokens |
 
+mod address;
 mod client;
 mod error;
 mod keep_alive;
@@ -20,6 +22,7 @@ mod response;
 pub mod tls;
 pub mod transport;
 
+pub use address::ServerAddress;
 pub use client::Client;
 pub use error::{CallError, is_no_quorum, is_token_refusal};
 pub use keep_alive::set_keep_alive;

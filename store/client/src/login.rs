@@ -2,21 +2,20 @@
 //!
 //! As with TLS, the command line names them once, before the first connection.
 
-use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 
-use crate::{CallError, Client, transport};
+use crate::{CallError, Client, ServerAddress, transport};
 
 /// New connections reuse a token up to this age: servers forget one that is not used for minutes.
 const TOKEN_AGE_MAX: Duration = Duration::from_secs(60);
 
 struct User {
     /// The endpoints at which this user logs in; `None`: at all others.
-    at: Option<Vec<SocketAddr>>,
+    at: Option<Vec<ServerAddress>>,
     name: String,
     password: String,
     token: Option<(String, Instant)>,
@@ -30,7 +29,7 @@ fn users() -> MutexGuard<'static, Vec<User>> {
     USERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn with_user<T>(endpoint: SocketAddr, act: impl FnOnce(&mut User) -> T) -> Option<T> {
+fn with_user<T>(endpoint: ServerAddress, act: impl FnOnce(&mut User) -> T) -> Option<T> {
     let mut users = users();
     let is_here = |user: &User| user.at.as_ref().is_some_and(|at| at.contains(&endpoint));
     let place = users.iter().position(is_here).or_else(|| users.iter().position(|user| user.at.is_none()))?;
@@ -50,7 +49,7 @@ pub fn register(name: &str, password: &str) {
 }
 
 /// The same for connections to these endpoints only.
-pub fn register_at(endpoints: Vec<SocketAddr>, name: &str, password: &str) {
+pub fn register_at(endpoints: Vec<ServerAddress>, name: &str, password: &str) {
     let (name, password) = (name.to_owned(), password.to_owned());
     add(User { at: Some(endpoints), name, password, token: None, is_token_given: false });
 }
@@ -76,7 +75,8 @@ pub fn can_log_in() -> bool {
 ///
 /// # Errors
 /// If the endpoint is unreachable; [`CallError`] if the login fails.
-pub async fn token(endpoint: SocketAddr) -> anyhow::Result<Option<String>> {
+pub async fn token(endpoint: impl Into<ServerAddress>) -> anyhow::Result<Option<String>> {
+    let endpoint: ServerAddress = endpoint.into();
     match credentials(endpoint) {
         None => Ok(None),
         Some(Credentials::Token(token)) => Ok(Some(token)),
@@ -88,14 +88,14 @@ pub async fn token(endpoint: SocketAddr) -> anyhow::Result<Option<String>> {
 
 /// The token for a new connection, if it needs one.
 pub(crate) async fn log_in(client: &mut Client) -> Result<Option<String>, CallError> {
-    let request = match credentials(client.endpoint()) {
+    let request = match credentials(client.address()) {
         None => return Ok(None),
         Some(Credentials::Token(token)) => return Ok(Some(token)),
         Some(Credentials::Password(request)) => request,
     };
     match client.call(Method::Authenticate, &request).await {
         Ok(pb::AuthenticateResponse { token, .. }) => {
-            with_user(client.endpoint(), |user| user.token = Some((token.clone(), Instant::now())));
+            with_user(client.address(), |user| user.token = Some((token.clone(), Instant::now())));
             Ok(Some(token))
         }
         // The command then runs without a user, as with etcdctl.
@@ -111,7 +111,7 @@ enum Credentials {
 }
 
 /// The credentials for an endpoint, if there is a user for it.
-fn credentials(endpoint: SocketAddr) -> Option<Credentials> {
+fn credentials(endpoint: ServerAddress) -> Option<Credentials> {
     with_user(endpoint, |user| match &user.token {
         Some((token, since)) if user.is_token_given || since.elapsed() < TOKEN_AGE_MAX => {
             Credentials::Token(token.clone())

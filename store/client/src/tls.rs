@@ -3,31 +3,34 @@
 //! The command line names them before the first connection, for the whole process; so they are registered once instead
 //! of being passed to every caller.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use synod_tls::client::ClientSide;
 
+use crate::ServerAddress;
+
 /// The endpoints with TLS, each with the host that its certificate must be for.
-static ENDPOINTS: RwLock<Vec<(SocketAddr, String, Arc<ClientSide>)>> = RwLock::new(Vec::new());
+static ENDPOINTS: RwLock<Vec<(ServerAddress, String, Arc<ClientSide>)>> = RwLock::new(Vec::new());
 
 /// Uses TLS for all further connections to these addresses of `host`.
-pub fn register(addresses: &[SocketAddr], host: &str, side: &Arc<ClientSide>) {
+pub fn register(addresses: &[impl Into<ServerAddress> + Copy], host: &str, side: &Arc<ClientSide>) {
     let mut known = ENDPOINTS.write().unwrap_or_else(PoisonError::into_inner);
-    for address in addresses {
-        known.retain(|(other, _, _)| other != address);
-        known.push((*address, host.to_owned(), side.clone()));
+    for &address in addresses {
+        let address: ServerAddress = address.into();
+        known.retain(|(other, _, _)| *other != address);
+        known.push((address, host.to_owned(), side.clone()));
     }
 }
 
 /// Stops using TLS for connections to this address: another server may get its port.
-pub fn forget(address: SocketAddr) {
+pub fn forget(address: impl Into<ServerAddress>) {
+    let address: ServerAddress = address.into();
     ENDPOINTS.write().unwrap_or_else(PoisonError::into_inner).retain(|(other, _, _)| *other != address);
 }
 
 /// The host name and the settings for an address, if it has TLS.
 #[must_use]
-pub fn registered(address: SocketAddr) -> Option<(String, Arc<ClientSide>)> {
+pub fn registered(address: ServerAddress) -> Option<(String, Arc<ClientSide>)> {
     let known = ENDPOINTS.read().unwrap_or_else(PoisonError::into_inner);
     let found = known.iter().find(|(other, _, _)| *other == address);
     found.map(|(_, host, side)| (host.clone(), side.clone()))

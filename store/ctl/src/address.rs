@@ -1,35 +1,59 @@
 //! The endpoints of `--endpoints`: their syntax, and their resolution to addresses.
 
 use std::fmt;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::ToSocketAddrs;
+use std::path::Path;
 
-use anyhow::{Context, Result, anyhow, bail};
-use synod_client::tls;
+use anyhow::{Context, Result, anyhow, ensure};
+use synod_api::etcdserverpb as pb;
+use synod_client::{ServerAddress, tls};
 
 use super::security::Security;
 use super::style::Style;
 
-/// An endpoint `HOST:PORT`. The host name is resolved for each new connection.
+/// An endpoint: `HOST:PORT` or a Unix socket. A host name is resolved for each new connection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
-    authority: String,
+    location: Location,
     given: String,
-    /// Whether the scheme says that it has TLS; `None` without a scheme.
+    /// Whether the scheme says that it has TLS; `None` if the TLS flags decide.
     pub(super) tls: Option<bool>,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Location {
+    /// `HOST:PORT`.
+    Tcp(String),
+    /// The path of the socket.
+    Unix(String),
+}
+
 impl Endpoint {
-    /// Parses `HOST:PORT`, with or without `http://` or `https://`.
+    /// Parses `HOST:PORT`, with or without `http://` or `https://`, or a path after `unix:` or `unixs:`.
     ///
     /// # Errors
     /// If it has another form.
     pub fn parse(word: &str) -> Result<Endpoint> {
         let word = word.trim();
-        if word.starts_with("unix") {
-            bail!(
-                "--endpoints: {word}: Unix sockets are not supported here; give HOST:PORT or http://HOST:PORT"
-            );
+        match word.split_once(':') {
+            // As in etcdctl, `unix` does not rule out TLS.
+            Some(("unix", rest)) => Endpoint::parse_unix(word, rest, None),
+            Some(("unixs", rest)) => Endpoint::parse_unix(word, rest, Some(true)),
+            _ => Endpoint::parse_tcp(word),
         }
+    }
+
+    /// Parses what follows the scheme. The two slashes are optional, and `NAME:PORT` is just the name of a file.
+    fn parse_unix(word: &str, rest: &str, tls: Option<bool>) -> Result<Endpoint> {
+        let path = rest.strip_prefix("//").unwrap_or(rest);
+        ensure!(
+            !path.is_empty(),
+            "--endpoints: '{word}': the path of the socket is missing; expected unix:///ABSOLUTE/PATH or unix://PATH"
+        );
+        Ok(Endpoint { location: Location::Unix(path.to_owned()), given: word.to_owned(), tls })
+    }
+
+    fn parse_tcp(word: &str) -> Result<Endpoint> {
         let (tls, bare) = match word.split_once("://") {
             Some(("http", bare)) => (Some(false), bare),
             Some(("https", bare)) => (Some(true), bare),
@@ -50,55 +74,102 @@ impl Endpoint {
         }
         // As in etcd's tools, an empty host is this machine.
         let authority = format!("{}:{port}", if host.is_empty() { "localhost" } else { host });
-        Ok(Endpoint { authority, given: word.to_owned(), tls })
+        Ok(Endpoint { location: Location::Tcp(authority), given: word.to_owned(), tls })
     }
 
-    /// The endpoint as the user wrote it, with its scheme.
-    pub(super) fn as_given(&self) -> &str {
-        &self.given
+    /// The endpoint at which to ask a member; `None` if it has no valid client URL. A TCP port is preferred, because a
+    /// Unix socket can only be reached on the member's own machine.
+    pub(super) fn of_member(member: &pb::Member) -> Option<Endpoint> {
+        let endpoints = member.client_urls.iter().filter_map(|url| Endpoint::parse(url).ok());
+        endpoints.min_by_key(|endpoint| matches!(endpoint.location, Location::Unix(_)))
     }
 
-    /// The host that a certificate must be for.
+    /// The host that a certificate must be for. As in etcdctl, a socket's host is its file name without a port.
     pub(super) fn host(&self) -> &str {
-        let host = self.authority.rsplit_once(':').map_or("", |(host, _)| host);
+        let authority = match &self.location {
+            Location::Tcp(authority) => authority.as_str(),
+            Location::Unix(path) => path.rsplit('/').next().unwrap_or_default(),
+        };
+        let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
         host.trim_start_matches('[').trim_end_matches(']')
     }
 
     /// Resolves the endpoint. A name may have several addresses, some without a listening member.
-    pub(super) async fn addresses(&self) -> Result<Vec<SocketAddr>> {
-        let found = tokio::net::lookup_host(&self.authority).await;
-        Ok(found.with_context(|| format!("the host of {self} is unknown"))?.collect())
+    pub(super) async fn addresses(&self) -> Result<Vec<ServerAddress>> {
+        let authority = match &self.location {
+            Location::Tcp(authority) => authority,
+            Location::Unix(path) => return Ok(vec![ServerAddress::unix(Path::new(path))]),
+        };
+        let found = tokio::net::lookup_host(authority).await;
+        Ok(found.with_context(|| format!("the host of {self} is unknown"))?.map(ServerAddress::Tcp).collect())
+    }
+
+    /// The first address of the endpoint. Blocks while it resolves a name.
+    fn first_address(&self) -> Result<ServerAddress> {
+        let authority = match &self.location {
+            Location::Tcp(authority) => authority,
+            Location::Unix(path) => return Ok(ServerAddress::unix(Path::new(path))),
+        };
+        let mut found = authority
+            .to_socket_addrs()
+            .with_context(|| format!("--endpoints: the host of {self} is unknown"))?;
+        found
+            .next()
+            .map(ServerAddress::Tcp)
+            .ok_or_else(|| anyhow!("--endpoints: {} has no address", self.given))
     }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(if Style::get().is_etcdctl { self.as_given() } else { &self.authority })
+        match &self.location {
+            Location::Tcp(authority) if !Style::get().is_etcdctl => out.write_str(authority),
+            _ => out.write_str(&self.given),
+        }
     }
 }
 
 /// The address of an endpoint, and with TLS the host that its certificate must be for.
-pub fn address_and_host(word: &str, security: &Security) -> Result<(SocketAddr, Option<String>)> {
+pub fn address_and_host(word: &str, security: &Security) -> Result<(ServerAddress, Option<String>)> {
     let endpoint = Endpoint::parse(word)?;
     let is_tls = endpoint.tls.unwrap_or(security.is_wanted());
-    let found = resolve(&endpoint, word)?;
-    Ok((found, is_tls.then(|| endpoint.host().to_owned())))
+    Ok((endpoint.first_address()?, is_tls.then(|| endpoint.host().to_owned())))
 }
 
-fn resolve(endpoint: &Endpoint, word: &str) -> Result<SocketAddr> {
-    let mut found = endpoint
-        .authority
-        .to_socket_addrs()
-        .with_context(|| format!("--endpoints: the host of {endpoint} is unknown"))?;
-    found.next().ok_or_else(|| anyhow!("--endpoints: {word} has no address"))
-}
-
-/// The address of `HOST:PORT`, with or without `http://`.
-pub fn address(word: &str, security: &Security) -> Result<SocketAddr> {
-    let endpoint = Endpoint::parse(word)?;
-    let found = resolve(&endpoint, word)?;
-    if endpoint.tls.unwrap_or(security.is_wanted()) {
-        tls::register(&[found], endpoint.host(), &security.open()?);
+/// The address of an endpoint. If the endpoint has TLS, all further connections to that address use it.
+pub fn address(word: &str, security: &Security) -> Result<ServerAddress> {
+    let (address, certified_host) = address_and_host(word, security)?;
+    if let Some(host) = certified_host {
+        tls::register(&[address], &host, &security.open()?);
     }
-    Ok(found)
+    Ok(address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(word: &str) -> Endpoint {
+        Endpoint::parse(word).unwrap()
+    }
+
+    /// A certificate is for the file name of a socket, and a host whose name starts with "unix" is still a host.
+    #[test]
+    fn sockets_have_hosts() {
+        assert_eq!(parse("unixs:///run/m1.sock").host(), "m1.sock");
+        assert_eq!(parse("unixs:///run/m1.example:2379").host(), "m1.example");
+        assert_eq!(parse("unixbox:2379").location, Location::Tcp("unixbox:2379".to_owned()));
+    }
+
+    /// A member is asked at its first TCP port, and at a socket only if it has none.
+    #[test]
+    fn members_are_asked_over_tcp_first() {
+        let chosen = |urls: &[&str]| {
+            let client_urls = urls.iter().map(|url| (*url).to_owned()).collect();
+            Endpoint::of_member(&pb::Member { client_urls, ..pb::Member::default() })
+        };
+        assert_eq!(chosen(&["unix://a", "http://b:1", "http://c:1"]), Some(parse("http://b:1")));
+        assert_eq!(chosen(&["unix://a", "unix://b"]), Some(parse("unix://a")));
+        assert_eq!(chosen(&[]), None);
+    }
 }

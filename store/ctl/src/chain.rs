@@ -76,7 +76,7 @@ pub(super) async fn run(connection: &Connection, asked: &Chain) -> Result<ExitCo
 }
 
 async fn fetch(connection: &Connection, client: &mut Client, height: u64) -> Result<ChainPage> {
-    let endpoint = client.endpoint();
+    let endpoint = client.address();
     let path = format!("/chain?height={height}");
     let response = tokio::time::timeout(connection.timeout, client.get(&path)).await;
     let (status, body) =

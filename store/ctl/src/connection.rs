@@ -1,5 +1,6 @@
 //! Connects to the first reachable endpoint of a cluster.
 
+use std::io::ErrorKind;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -185,9 +186,10 @@ fn side(target: &Target, endpoints: &[Endpoint]) -> Result<Option<Arc<ClientSide
     wanted.then(|| target.security.open()).transpose()
 }
 
+/// Whether the server may just not have started yet. Its Unix socket does not exist before that.
 fn is_not_listening(error: &anyhow::Error) -> bool {
     let cause = error.root_cause().downcast_ref::<std::io::Error>();
-    cause.is_some_and(|cause| cause.kind() == std::io::ErrorKind::ConnectionRefused)
+    cause.is_some_and(|cause| matches!(cause.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound))
 }
 
 /// The member at this endpoint cannot check a password, because it has no quorum.

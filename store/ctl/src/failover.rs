@@ -49,7 +49,7 @@ impl<'a> Failover<'a> {
                 }
                 Ok(())
             }
-            _ => Err(no_quorum(&client.endpoint().to_string(), self.connection.timeout)),
+            _ => Err(no_quorum(&client.address().to_string(), self.connection.timeout)),
         }
     }
 }
@@ -77,7 +77,7 @@ impl Connection {
         const UNDECIDED: &str = "; whether it was carried out is unknown: read before you try again";
         let answer = self.call(client, method, request, UNDECIDED).await?;
         answer.ok_or_else(|| {
-            timed_out(format!("no answer from {} in {:?}{UNDECIDED}", client.endpoint(), self.timeout))
+            timed_out(format!("no answer from {} in {:?}{UNDECIDED}", client.address(), self.timeout))
         })
     }
 
@@ -113,6 +113,6 @@ impl Connection {
 pub(super) fn no_answer(client: &Client, limit: Duration) -> anyhow::Error {
     timed_out(format!(
         "no answer from {} in {limit:?}: the member may have no quorum; check that a majority of members is running, or raise --command-timeout",
-        client.endpoint()
+        client.address()
     ))
 }

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_api::synod::{ClientsRequest, ClientsResponse};
-use synod_client::{Client, tls};
+use synod_client::{Client, ServerAddress, tls};
 use synod_net::{Address, Scheme, http};
 
 use super::address::Endpoint;
@@ -72,9 +72,12 @@ async fn poll_one(connection: &Connection, endpoint: &Endpoint) -> Result<PollRe
 
 /// Fetches `/metrics`.
 async fn page(connection: &Connection, client: &Client) -> Result<String> {
-    let mut address = Address::from(client.endpoint());
-    if let Some((host, _)) = tls::registered(client.endpoint()) {
-        address = Address { host, scheme: Scheme::Https, ..address };
+    let mut address = Address::from(client.address());
+    if let Some((host, _)) = tls::registered(client.address()) {
+        address = match client.address() {
+            ServerAddress::Tcp(_) => Address { host, scheme: Scheme::Https, ..address },
+            ServerAddress::Unix(_) => Address { scheme: Scheme::Unixs, ..address },
+        };
     }
     let (_, page) = http::get(&address, "/metrics", &connection.pages).await?;
     Ok(String::from_utf8_lossy(&page).into_owned())

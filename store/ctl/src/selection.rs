@@ -26,12 +26,11 @@ impl EndpointSelection {
             return Ok(connection.endpoints.clone());
         }
         let members = connection.members().await?;
+        if !Style::get().is_etcdctl {
+            return Ok(members.iter().filter_map(Endpoint::of_member).collect());
+        }
         // etcdctl asks at every URL of a member.
-        let each = if Style::get().is_etcdctl { usize::MAX } else { 1 };
-        let urls = members
-            .iter()
-            .flat_map(|member| member.client_urls.iter().filter(|url| !url.starts_with("unix")).take(each));
-        urls.map(|url| Endpoint::parse(url)).collect()
+        members.iter().flat_map(|member| &member.client_urls).map(|url| Endpoint::parse(url)).collect()
     }
 }
 

@@ -172,7 +172,8 @@ impl Cluster {
         self.learn(&polls);
         let others =
             self.members.iter().filter(|member| !all.iter().any(|at| self.id(at) == Some(member.id)));
-        let others: Vec<Endpoint> = others.filter_map(reached_at).filter(|at| !all.contains(at)).collect();
+        let others: Vec<Endpoint> =
+            others.filter_map(Endpoint::of_member).filter(|at| !all.contains(at)).collect();
         polls.append(&mut look_at(connection, &others).await);
         all.extend(others);
         self.learn(&polls);
@@ -207,7 +208,8 @@ impl Cluster {
 
     /// The id of the member at an endpoint: the one that responded there, or the one that lists it as its client URL.
     fn id(&self, endpoint: &Endpoint) -> Option<u64> {
-        let says = || self.members.iter().find(|member| reached_at(member).as_ref() == Some(endpoint));
+        let says =
+            || self.members.iter().find(|member| Endpoint::of_member(member).as_ref() == Some(endpoint));
         self.ids.get(endpoint).copied().or_else(|| says().map(|member| member.id))
     }
 
@@ -275,11 +277,6 @@ fn unstarted(member: &pb::Member) -> Cells {
     (row[0], row[2]) = (member.peer_urls.join(","), print::hex(member.id));
     row[ROLE] = "unstarted".to_owned();
     row
-}
-
-/// A member's client endpoint, by its own URLs.
-fn reached_at(member: &pb::Member) -> Option<Endpoint> {
-    member.client_urls.first().and_then(|url| Endpoint::parse(url).ok())
 }
 
 #[cfg(test)]

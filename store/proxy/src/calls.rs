@@ -25,6 +25,7 @@ use synod_kv::op::{Op, OpReply, RangeRequest, Txn, TxnOp, TxnOpReply};
 use synod_kv::range::RangeSummary;
 use synod_kv::watch::{WatchOutput, WatchRequest};
 
+use crate::event_queue::event_queue;
 use crate::state::{Proxy, ProxyWatch};
 use crate::vote::News;
 
@@ -195,7 +196,7 @@ impl Proxy {
     ) -> Result<(), Status> {
         let names = HubStream::open(&store);
         let mut mine: BTreeMap<i64, ClientWatch> = BTreeMap::new();
-        let (sender, mut news) = Proxy::news();
+        let (sender, mut news) = event_queue();
         let mut asking = true;
         // A requested progress notification: the revision to wait for, and whether it must list each watch.
         let mut wanted: Option<(i64, bool)> = None;
@@ -208,7 +209,8 @@ impl Proxy {
         loop {
             tokio::select! {
                 biased;
-                Some(event) = news.recv() => {
+                Some(event) = news.next() => {
+                    let event = event?;
                     let watched = Watched { watch_id: event.local, ..Watched::default() };
                     match event.news {
                         News::Events(revision, bytes) if mine.contains_key(&event.local) => {
@@ -269,7 +271,8 @@ impl Proxy {
                     }
                     wanted = None;
                     // Agreed events are in the channel and are sent first.
-                    while let Ok(event) = news.try_recv() {
+                    while let Some(event) = news.try_next() {
+                        let event = event?;
                         if let News::Events(revision, bytes) = event.news && mine.contains_key(&event.local) {
                             say(revision, Watched { watch_id: event.local, ..Watched::default() }, vec![bytes]).await;
                         }

@@ -12,6 +12,7 @@
 //! | `link` | a connection to a member |
 //! | `settings` | what the command line says |
 //! | `state` | open requests and watches, and the members' answers |
+//! | `event_queue` | the events that wait for a client |
 //! | `backend` | the proxy as a backend of the services |
 //! | `calls` | the calls that the proxy answers itself |
 //! | [`witness`] | the signed answers of members |
@@ -19,6 +20,7 @@
 
 mod backend;
 mod calls;
+mod event_queue;
 pub mod keys;
 mod link;
 mod settings;

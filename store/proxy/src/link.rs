@@ -30,8 +30,7 @@ async fn connect(endpoint: &Endpoint, tls: Option<&Arc<ClientSide>>) -> Result<C
         Some(host) => Some((host.as_str(), &**tls.context("TLS is not configured")?)),
         None => None,
     };
-    let address =
-        tokio::net::lookup_host(&endpoint.address).await?.next().context("the host has no address")?;
+    let address = endpoint.address;
     let mut client = Client::new(address, transport::open_with(address, tls).await?).await?;
     client.set_message_limit(MESSAGE_BYTES_MAX);
     Ok(client)

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_client::ServerAddress;
 use synod_front::values::Address;
 use synod_tls::client::ClientSide;
 use synod_tls::server::ServerFiles;
@@ -30,8 +31,8 @@ pub struct Settings {
 /// Where a member is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// `host:port`.
-    pub address: String,
+    /// The member's client port or socket.
+    pub address: ServerAddress,
     /// With TLS, the host that the member's certificate must be for.
     pub certified_host: Option<String>,
 }

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::link::talk;
 use super::vote::{Lie, News, Poll, Tally, Voter};
+use crate::event_queue::{EventSender, Overflow, WatchEvent};
 use crate::settings::{Endpoint, Settings};
 use crate::witness::messages::{Ask, Item, Testimony, decode_items, statement};
 
@@ -30,8 +31,6 @@ const PAST_MAX: usize = 4096;
 const POLLS_MAX: usize = 2048;
 /// Watches, at most.
 const WATCHES_MAX: usize = 4096;
-/// Revisions queued for one client's watches; with more, the watch is cancelled.
-const NEWS_MAX: usize = 16_384;
 /// The pause between connection attempts.
 const AGAIN: Duration = Duration::from_millis(200);
 
@@ -71,7 +70,7 @@ struct WatchState {
     request: WatchRequest,
     /// The client's watch id, and the channel for its events.
     local: i64,
-    news: mpsc::Sender<Watched>,
+    news: EventSender,
 }
 
 #[derive(Default)]
@@ -80,14 +79,6 @@ struct MemberLink {
     voter: Option<Voter>,
     cluster: u64,
     trouble: String,
-}
-
-/// An event for a client's watch.
-pub(crate) struct Watched {
-    /// The client's watch id.
-    pub(crate) local: i64,
-    /// The event.
-    pub(crate) news: News,
 }
 
 /// A client's watch; dropping it cancels it at all members.
@@ -205,7 +196,11 @@ impl Proxy {
         }
         let before = std::mem::take(&mut state.links[link]);
         if before.trouble != why {
-            tracing::warn!(endpoint = endpoint.address, why, "no response from this member; retrying");
+            tracing::warn!(
+                endpoint = endpoint.address.to_string(),
+                why,
+                "no response from this member; retrying"
+            );
         }
         state.links[link].trouble = why;
     }
@@ -324,7 +319,7 @@ impl Proxy {
         (link.voter, link.cluster) = (Some(voter), cluster);
         link.trouble.clear();
         tracing::info!(
-            endpoint = self.endpoints[connection.link].address,
+            endpoint = self.endpoints[connection.link].address.to_string(),
             member = self.names[voter],
             "connected to a member"
         );
@@ -383,7 +378,7 @@ impl Proxy {
                 }
                 let is_closed = news.into_iter().any(|news| held.deliver(news).is_err());
                 if is_closed {
-                    // The client does not read; the closed channel cancels its watch.
+                    // The client is gone, or does not read. Its stream ends once it has read the queued events.
                     state.watches.remove(&watch);
                     state.send_to_all(&Ask::Unwatch(watch));
                 }
@@ -511,7 +506,7 @@ impl Proxy {
         self: &Arc<Self>,
         local: i64,
         mut request: WatchRequest,
-        news: mpsc::Sender<Watched>,
+        news: EventSender,
     ) -> Result<ProxyWatch, Failure> {
         let mut state = self.state.lock();
         if state.watches.len() >= WATCHES_MAX {
@@ -527,11 +522,6 @@ impl Proxy {
         Ok(ProxyWatch { proxy: self.clone(), watch })
     }
 
-    /// A channel for the events of one client's watches.
-    pub(crate) fn news() -> (mpsc::Sender<Watched>, mpsc::Receiver<Watched>) {
-        mpsc::channel(NEWS_MAX)
-    }
-
     /// Asks all members for the progress of their watches.
     pub(crate) fn ask_progress(&self) {
         self.state.lock().send_to_all(&Ask::Progress);
@@ -544,8 +534,8 @@ impl WatchState {
         WatchRequest { start_revision: self.tally.next, ..self.request.clone() }
     }
 
-    fn deliver(&self, news: News) -> Result<(), ()> {
-        self.news.try_send(Watched { local: self.local, news }).map_err(drop)
+    fn deliver(&self, news: News) -> Result<(), Overflow> {
+        self.news.send(WatchEvent { local: self.local, news })
     }
 }
 

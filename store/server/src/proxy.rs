@@ -74,7 +74,6 @@ fn settings(target: &Target, options: &Options) -> Result<Settings> {
     let mut endpoints: Vec<Endpoint> = Vec::new();
     for word in &target.endpoints {
         let (address, certified_host) = address_and_host(word, &target.security)?;
-        let address = address.to_string();
         if endpoints.iter().any(|known| known.address == address) {
             bail!("--endpoints: '{word}' is listed twice; list each member once");
         }

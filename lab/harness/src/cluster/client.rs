@@ -72,7 +72,7 @@ impl Client {
     }
 
     fn connect(&mut self, member: SocketAddr, limit: Duration) -> Result<Connection, Failure> {
-        if let Some(connection) = self.connection.take().filter(|open| open.endpoint() == member) {
+        if let Some(connection) = self.connection.take().filter(|open| open.address() == member.into()) {
             return Ok(connection);
         }
         let connecting = async { timeout(limit, Connection::connect(&[member], Vec::new())).await };

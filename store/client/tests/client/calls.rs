@@ -127,6 +127,41 @@ async fn a_stream_goes_both_ways() {
     assert_eq!(call(&mut client, 5).await.expect("an echo"), put(5));
 }
 
+/// Further requests that exceed the server's window arrive whole, and in order.
+#[tokio::test]
+async fn further_requests_wait_for_the_window() {
+    let mut client = connect(false, echo).await;
+    let (sender, mut more) = mpsc::unbounded_channel();
+    for bytes in [3 << 20, 1, 100_000] {
+        sender.send(put(bytes)).expect("a receiver");
+    }
+    let mut sizes = Vec::new();
+    let on = |echoed: pb::PutRequest| {
+        sizes.push(echoed.value.len());
+        if sizes.len() < 4 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    };
+    client.converse(Method::Watch, &put(0), &mut more, on).await.expect("a stream");
+    assert_eq!(sizes, [0, 3 << 20, 1, 100_000]);
+}
+
+/// Requests do not pile up without a limit for a server that reads none.
+#[tokio::test]
+async fn a_server_that_does_not_read_is_given_up() {
+    let mut client = connect(false, async |request, respond| {
+        let _open_call = (request, respond);
+        std::future::pending::<()>().await;
+    })
+    .await;
+    let (sender, mut more) = mpsc::unbounded_channel();
+    let request = put(1 << 20);
+    for _ in 0..257 {
+        sender.send(request.clone()).expect("a receiver");
+    }
+    let on = |_: pb::PutRequest| ControlFlow::Continue(());
+    let error = client.converse(Method::Watch, &put(0), &mut more, on).await.expect_err("an overflow");
+    assert_eq!(error.to_string(), "the server does not read its requests");
+}
+
 /// A burst of small messages, as of a watch that catches up, does not count as a flood.
 #[tokio::test]
 async fn many_small_messages_arrive() {

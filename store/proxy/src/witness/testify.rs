@@ -3,6 +3,7 @@
 //! All items that accumulated are sent with one signature, so that a busy proxy costs no more signatures than an idle
 //! one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,13 +18,16 @@ use synod_kv::OpError;
 use synod_kv::once::{ClientId, ClientRequest, Once};
 use synod_kv::op::Op;
 use synod_kv::watch::{StreamId, WatchOutput};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::witness::messages::{Ask, Item};
 use crate::witness::signer::{AnswerStream, WitnessSigner};
 
 /// Bytes of events that a member signs at a time.
 const SAID_BYTES_MAX: usize = 1 << 20;
+
+/// Requests of one proxy that a member works on at a time; further ones are not read.
+const WITNESS_REQUESTS_MAX: usize = 4096;
 
 /// A proxy's stream at a member.
 struct Witness<B> {
@@ -62,6 +66,7 @@ pub async fn testify<B: Backend>(
     let waker = backend.wakers().register(stream);
     let (tell, mut told) = mpsc::unbounded_channel();
     let witness = Witness { backend, request_bytes_max, signer, client, tell };
+    let in_flight = Arc::new(Semaphore::new(WITNESS_REQUESTS_MAX));
     // The first message identifies the proxy.
     let mut items = Vec::new();
     for place in 0.. {
@@ -76,8 +81,8 @@ pub async fn testify<B: Backend>(
             tokio::select! {
                 biased;
                 Some(item) = told.recv() => items.push(item),
-                asked = inbox.next() => match asked? {
-                    Some(body) => witness.heed(stream, understood(body)?, &mut items),
+                asked = next_request(&mut inbox, &in_flight) => match asked? {
+                    Some((ask, permit)) => witness.heed(stream, ask, permit, &mut items),
                     None => return Ok(()),
                 },
                 () = waker.woken() => {}
@@ -89,6 +94,16 @@ pub async fn testify<B: Backend>(
         }
     }
     Ok(())
+}
+
+/// The proxy's next request, once there is room for it; `None` at the end of the stream. Cancel-safe.
+async fn next_request(
+    inbox: &mut Inbox,
+    in_flight: &Arc<Semaphore>,
+) -> Result<Option<(Ask, OwnedSemaphorePermit)>, Status> {
+    let permit = in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
+    let Some(body) = inbox.next().await? else { return Ok(None) };
+    Ok(Some((understood(body)?, permit)))
 }
 
 impl<B: Backend> Witness<B> {
@@ -136,17 +151,21 @@ impl<B: Backend> Witness<B> {
         }
     }
 
-    /// Handles a proxy's request.
-    fn heed(&self, stream: StreamId, ask: Ask, items: &mut Vec<Item>) {
+    /// Handles a proxy's request. A request that takes time keeps `permit` until it is done.
+    fn heed(&self, stream: StreamId, ask: Ask, permit: OwnedSemaphorePermit, items: &mut Vec<Item>) {
         match ask {
             Ask::Hello { .. } => {}
-            Ask::Request { number, request } => self.have_ordered(number, request, items),
+            Ask::Request { number, request } => self.have_ordered(number, request, permit, items),
             Ask::Lacking(numbers) => {
-                items.extend(numbers.iter().filter_map(|it| self.signer.recall(self.client, *it)));
+                // A number that is repeated must not multiply its answer, which may be large.
+                for number in BTreeSet::from_iter(numbers) {
+                    items.extend(self.signer.recall(self.client, number));
+                }
             }
             Ask::Renew { number, lease } => {
                 let (backend, tell) = (self.backend.clone(), self.tell.clone());
                 tokio::spawn(async move {
+                    let _permit = permit;
                     let outcome = backend.renew_lease(lease).await;
                     // The proxy may have disconnected.
                     let _ = tell.send(seconds(number, outcome.map_err(Status::from)));
@@ -155,6 +174,7 @@ impl<B: Backend> Witness<B> {
             Ask::TimeLeft { number, lease } => {
                 let (backend, tell) = (self.backend.clone(), self.tell.clone());
                 tokio::spawn(async move {
+                    let _permit = permit;
                     let outcome = backend.lease_time(lease).await.map_err(Status::from);
                     let left = outcome.map(|time| time.map(|time| time.remaining.as_secs() as i64));
                     let _ = tell.send(seconds(number, left));
@@ -166,7 +186,7 @@ impl<B: Backend> Witness<B> {
         }
     }
 
-    fn have_ordered(&self, number: u64, request: Bytes, items: &mut Vec<Item>) {
+    fn have_ordered(&self, number: u64, request: Bytes, permit: OwnedSemaphorePermit, items: &mut Vec<Item>) {
         if let Some(known) = self.signer.recall(self.client, number) {
             return items.push(known);
         }
@@ -181,6 +201,7 @@ impl<B: Backend> Witness<B> {
         let (backend, tell) = (self.backend.clone(), self.tell.clone());
         let (signer, client) = (self.signer.clone(), self.client);
         tokio::spawn(async move {
+            let _permit = permit;
             let why = match backend.propose(Op::Once(Box::new(Once { client, number, request }))).await {
                 Err(failure) => Status::from(failure).message.into_owned(),
                 // The result is sent once it is complete.
