@@ -90,6 +90,11 @@ pub fn has_short_work() -> bool {
     UNFINISHED.load(Relaxed) > 0
 }
 
+/// Whether a new piece of work for [`run_short`] would wait behind several others.
+pub(crate) fn is_backlogged() -> bool {
+    POOL.queue.lock().unwrap_or_else(PoisonError::into_inner).len() > THREADS_MAX
+}
+
 /// The pieces of work that the pool has taken and not finished.
 static UNFINISHED: AtomicUsize = AtomicUsize::new(0);
 

@@ -21,5 +21,6 @@ mod writes;
 pub use self::flow::{ClientId, Flow};
 pub(crate) use self::queue::FairQueue;
 pub(crate) use self::reads::{AdmittedRead, ReadAdmission};
+pub use self::turns::Turn;
 pub(crate) use self::turns::Turns;
 pub use self::writes::{Admission, Cost, Decision};

@@ -17,7 +17,7 @@ struct State {
 }
 
 /// A permit; dropping it passes it on.
-pub(crate) struct Turn(Option<Arc<Mutex<State>>>);
+pub struct Turn(Option<Arc<Mutex<State>>>);
 
 impl Turns {
     pub(crate) fn new(permits: usize) -> Turns {

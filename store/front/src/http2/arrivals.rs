@@ -16,6 +16,9 @@ use crate::fairness::FairQueue;
 /// Bytes of calls that all connections read ahead, and one connection half of it; further calls wait in their sockets.
 const READ_AHEAD_BYTES_MAX: usize = 64 << 20;
 
+/// Further bytes of calls that connections with lease renewals read ahead, so that floods of others cannot stop them.
+const READ_AHEAD_RESERVE_MAX: usize = 16 << 20;
+
 /// The memory of a call and its stream, without message and headers.
 const CALL_BYTES: usize = 512;
 
@@ -47,6 +50,11 @@ impl<'a> Arrivals<'a> {
     /// Whether the connection holds less than is still free, so that a flood leaves room for others.
     pub(super) fn has_room(&self) -> bool {
         self.queue.space() + self.total.load(Relaxed) < READ_AHEAD_BYTES_MAX
+    }
+
+    /// As [`Arrivals::has_room`], for a connection that must keep reading because it renews leases.
+    pub(super) fn has_room_in_reserve(&self) -> bool {
+        self.queue.space() + self.total.load(Relaxed) < READ_AHEAD_BYTES_MAX + READ_AHEAD_RESERVE_MAX
     }
 
     pub(super) fn push(&mut self, arrival: Arrival) {
@@ -109,5 +117,15 @@ mod tests {
         assert_eq!(arrivals.pop().map(|arrival| arrival.stream), Some(3));
         drop(arrivals);
         assert_eq!(total.load(Relaxed), 0);
+    }
+
+    /// When other connections have used up the memory, one that renews leases can still read, within a limit.
+    #[test]
+    fn renewals_have_a_reserve() {
+        let total = AtomicUsize::new(READ_AHEAD_BYTES_MAX);
+        let mut arrivals = Arrivals::new(&total);
+        assert!(!arrivals.has_room() && arrivals.has_room_in_reserve());
+        arrivals.push(put(1, "/events/a", READ_AHEAD_RESERVE_MAX / 2));
+        assert!(!arrivals.has_room_in_reserve());
     }
 }

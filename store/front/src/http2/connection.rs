@@ -114,6 +114,7 @@ pub(super) struct Connection {
     pub(super) ticks: u32,
     /// The tick of the last frame received.
     heard: u32,
+    bytes_received: u64,
 }
 
 struct Block {
@@ -182,6 +183,7 @@ impl Connection {
             broken: None,
             ticks: 0,
             heard: 0,
+            bytes_received: 0,
         };
         connection.take(begun);
         connection
@@ -203,11 +205,17 @@ impl Connection {
                 Poll::Ready(()) if buffer.filled().is_empty() => self.gone = true,
                 Poll::Ready(()) => {
                     self.heard = self.ticks;
+                    self.bytes_received += buffer.filled().len() as u64;
                     self.take(buffer.filled());
                 }
             }
             Ok(true)
         })
+    }
+
+    /// The bytes received so far, and those of the response data sent.
+    pub(super) fn bytes_moved(&self) -> u64 {
+        self.bytes_received + self.output.data_sent
     }
 
     /// The frames that wait for the socket.
@@ -248,7 +256,7 @@ impl Connection {
         self.broken.map_or(Ok(()), |(reason, why)| Err(Fault::Protocol(reason, why)))
     }
 
-    /// Checks timeouts, once per [`TICK`](super::TICK).
+    /// Checks timeouts, once per tick of the driver.
     pub(super) fn tick(&mut self) -> Result<(), Fault> {
         self.ticks += 1;
         let silent = self.ticks - self.heard;

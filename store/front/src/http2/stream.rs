@@ -13,6 +13,7 @@ use synod_kv::watch::StreamId;
 use super::receiving::ReceiveWindow;
 use super::request::Call;
 use super::upload::Upload;
+use super::urgency::Urgency;
 use crate::body::Body;
 use crate::call::budget::Share;
 use crate::call::stream::no_request;
@@ -63,6 +64,8 @@ pub(super) struct Rest {
     pub abort: Option<AbortHandle>,
     /// A watch stream that has more events, to be read once nothing is pending.
     pub watch: Option<StreamId>,
+    /// The lane in which the body is polled.
+    pub urgency: Urgency,
 }
 
 /// The state of the request.

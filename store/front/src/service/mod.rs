@@ -46,7 +46,7 @@ use crate::call::payload::Payload;
 use crate::call::record::Record;
 use crate::call::stream::{Handler, Inbox, Outbox};
 use crate::convert::reply::Header;
-use crate::fairness::{ClientId, ReadAdmission, Turns};
+use crate::fairness::{ClientId, ReadAdmission, Turn, Turns};
 use crate::metrics::{Metrics, Page};
 pub use crate::options::{ETCD_VERSION, Options};
 use crate::status::{self, Code, Status};
@@ -66,7 +66,7 @@ pub struct Service<B> {
     backlog: Arc<MemoryBudget>,
     /// The reads in flight.
     reads: ReadAdmission,
-    pub(crate) busy_connections: Turns,
+    busy_connections: Turns,
     /// Bytes of calls that connections have read and not started.
     pub(crate) read_ahead: AtomicUsize,
     pub(crate) clients: Arc<ClientTable>,
@@ -143,6 +143,11 @@ impl<B: Backend> Service<B> {
     /// Waits for a permit of the JSON gateway; dropping it admits the next call.
     pub(crate) async fn gateway_turn(&self) -> Option<OwnedSemaphorePermit> {
         self.gateway.clone().acquire_owned().await.ok()
+    }
+
+    /// Waits for the turn of a busy HTTP/2 connection; dropping it gives the next one its turn.
+    pub async fn busy_turn(&self, client: ClientId) -> Turn {
+        self.busy_connections.acquire(client.flow(&[])).await
     }
 
     /// The memory budget for unsent responses.

@@ -236,6 +236,7 @@ impl Backend for Fake {
 pub(crate) struct Served {
     pub(crate) address: SocketAddr,
     pub(crate) backend: Arc<Fake>,
+    pub(crate) service: Arc<Service<Fake>>,
     pub(crate) listening: tokio::task::JoinHandle<()>,
 }
 
@@ -255,9 +256,9 @@ impl Served {
         let address = listener.local_addr().unwrap();
         let backend = Arc::new(Fake::new());
         let service = Service::new(backend.clone(), options, Arc::new(Metrics::new(Detail::Extensive)));
-        let front = Arc::new(Front { service, access, limits, scope: Scope::Clients });
+        let front = Arc::new(Front { service: service.clone(), access, limits, scope: Scope::Clients });
         let listening = tokio::spawn(serve_listener(front, listener, backend.stopping()));
-        Served { address, backend, listening }
+        Served { address, backend, service, listening }
     }
 
     pub(crate) fn stop(&self) {

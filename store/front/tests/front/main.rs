@@ -11,5 +11,6 @@ mod gateway;
 mod levels;
 mod lines;
 mod users;
+mod waiting;
 mod watching;
 mod websocket;
