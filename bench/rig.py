@@ -82,8 +82,9 @@ class Cluster:
 
     def __init__(self, rig: subprocess.Popen[str], settings: Json) -> None:
         self.rig = rig
-        members = self.command("create", **settings)["members"]
-        self.members = [Member(self, number, **fields) for number, fields in enumerate(members)]
+        created = self.command("create", **settings)
+        self.members = [Member(self, number, **fields) for number, fields in enumerate(created["members"])]
+        self.tls_flags = [f"--{flag}={file}" for flag, file in created.get("tls", {}).items()]
 
     def command(self, name: str, **fields: object) -> Json:
         assert self.rig.stdin and self.rig.stdout
@@ -185,13 +186,16 @@ def find_rig(program: Path) -> str:
 
 @contextmanager
 def prepared(
-    program: Path | str, *flags: str, size: int = 3, directory: Path | str | None = None, logs: Path | None = None
+    program: Path | str, *flags: str, size: int = 3, directory: Path | str | None = None, logs: Path | None = None, tls: bool = False
 ) -> Iterator[Cluster]:
     """A cluster of Synod or etcd whose members have not started. At the end they are killed.
 
     Data and logs are in a temporary directory, unless the caller provides its own.
+    With `tls`, all ports use mutual TLS: clients need the cluster's `tls_flags`, and `Member.call` does not work.
     """
     settings = {"program": program, "members": size, "flags": ["--log-level=error", *flags], "directory": directory, "logs": logs}
+    if tls:
+        settings["tls"] = True
     command = [find_rig(Path(program).absolute())]
     # Leaving the block closes the rig's input, and waits until it has removed everything.
     with subprocess.Popen(command, env=ENVIRONMENT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as rig:
