@@ -17,6 +17,7 @@
 //! | `waiters`, `requests` | waiting clients, and their retries |
 //! | `status` | the leader, the coordinator, a stalled disk |
 //! | `liveness`, `detector`, `beat`, `placement` | failure detection, early elections, isolation, moving the leader |
+//! | `routes` | which of a peer's several addresses to use |
 //! | `roster`, `peers`, `rejection`, `gate` | addresses, admission, feature levels, removed members |
 //! | `start`, `runs`, `run_files`, `history`, `claim` | wiped, copied and restored data directories |
 //! | `changes`, `checks` | membership changes |
@@ -53,6 +54,7 @@ mod publishing;
 mod rejection;
 mod requests;
 mod roster;
+mod routes;
 mod run_files;
 mod runs;
 mod scaling;
@@ -76,6 +78,7 @@ pub use message::{Applicant, Decline, Edit, Envelope, Guard, MemberChange, Membe
 pub use node::Node;
 pub use rejection::Rejection;
 pub use roster::{Greeting, KnownPeers, LinkEvent};
+pub use routes::RouteTable;
 pub use run_files::{RunWrite, read_witnessed};
 pub use runs::{Promise, RunId, Witnessed};
 pub use sessions::Place;

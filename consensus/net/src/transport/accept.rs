@@ -21,7 +21,7 @@ use super::{CONNECT_MAX, PeerListener, SILENCE_MAX, STALL_MAX, Shared, pages};
 use crate::descriptors::PortKind;
 use crate::{Accepted, Address};
 
-/// Connections on the peer port; further ones are closed. Members need three each.
+/// Connections on the peer port; further ones are closed. A peer needs three, and one more for each route that it probes.
 const CONNECTIONS_MAX: usize = 256;
 /// Bytes reserved for a read.
 const READ_BYTES: usize = 128 << 10;
@@ -215,6 +215,7 @@ async fn listen(
             let said = hello.addresses.iter().filter_map(|url| std::str::from_utf8(url).ok());
             let said: Vec<Address> = said.filter_map(|url| Address::parse("peer", url).ok()).collect();
             peer.links().into_iter().for_each(|link| link.peer_says(said.clone()));
+            peer.routes.on_peer_reached();
         }
         let process = hello.greeting().credentials.map(|credentials| credentials.process);
         peer.process.send_if_modified(|known| std::mem::replace(known, process) != process);

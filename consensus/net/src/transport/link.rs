@@ -1,24 +1,21 @@
-//! An outgoing connection to a peer, with its queue of messages; reconnects when it breaks.
+//! An outgoing connection to a peer, with its queue of messages. `redial` keeps it connected.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
-use synod_core::Level;
-use synod_core::{NodeId, Rng, Wire};
-use synod_node::{LinkEvent, Rejection};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::{Notify, oneshot};
+use synod_core::NodeId;
+use synod_node::LinkEvent;
+use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::frame::{self, HELLO_BYTES_MAX, Kind};
-use super::hello::{self, ADDRESSES_MAX, Hello, PREAMBLE, WIRE_VERSION};
 use super::numbers::PeerNumbers;
 use super::stream::{self, PeerReader, PeerStream, PeerWriter};
-use super::{CONNECT_MAX, Channel, Identity, Inbound, PING_EVERY, SILENCE_MAX, STALL_MAX};
+use super::{Channel, Inbound, PING_EVERY, SILENCE_MAX, STALL_MAX};
 use crate::Address;
 
 /// Bytes of queued messages to a peer; further ones are dropped, and the protocol sends again what matters.
@@ -27,13 +24,6 @@ const TALK_BYTES_MAX: usize = 64 << 20;
 const BULK_BYTES_MAX: usize = 4 << 20;
 /// Bytes of queued beats to a peer.
 const BEAT_BYTES_MAX: usize = 4 << 10;
-/// The first and the longest pause after a failed connection attempt.
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
-
-/// The longest pause if nothing answers at a peer's port. A member that starts there listens only briefly for peers that
-/// know more than its disk.
-const CLOSED_PORT_BACKOFF_MAX: Duration = Duration::from_millis(100);
 /// [`Link::dispatch`] writes queues up to this size itself, so that a full batch leaves before the last one is
 /// applied; a larger write would delay the member's own log.
 const DISPATCHED_BYTES_MAX: usize = 1 << 20;
@@ -44,16 +34,16 @@ const BUFFER_KEPT_MAX: usize = 8 << 20;
 pub(super) struct Link {
     pub(super) addresses: Vec<Address>,
     to: NodeId,
-    channel: Channel,
+    pub(super) channel: Channel,
     queue: Mutex<Queue>,
     /// Notified when a message was queued.
     ready: Notify,
     /// Notified when the peer has connected to us, so that a pause between attempts ends early.
-    peer_is_up: Notify,
+    pub(super) peer_is_up: Notify,
     /// Addresses that the peer gave itself, tried after the known ones. It may have moved before the cluster was told,
     /// or while this member was down.
     said: Mutex<Vec<Address>>,
-    numbers: Arc<PeerNumbers>,
+    pub(super) numbers: Arc<PeerNumbers>,
 }
 
 #[derive(Default)]
@@ -209,8 +199,15 @@ impl Link {
         self.channel != Channel::Messages
     }
 
+    /// Waits until the link needs a connection.
+    pub(super) async fn wanted(&self) {
+        while self.dials_on_demand() && self.has_nothing() {
+            self.ready.notified().await;
+        }
+    }
+
     /// Without a connection the queue is dropped: it may begin within a frame.
-    fn set_connected(&self, is_connected: bool) {
+    pub(super) fn set_connected(&self, is_connected: bool) {
         let mut queue = self.queue.lock();
         queue.is_connected = is_connected;
         if !is_connected {
@@ -229,7 +226,7 @@ impl Link {
         queue.idle = spare.is_empty().then(|| writer.clone());
     }
 
-    fn report(&self, inbound: &dyn Inbound, event: LinkEvent) {
+    pub(super) fn report(&self, inbound: &dyn Inbound, event: LinkEvent) {
         if self.channel == Channel::Messages {
             inbound.link(self.to, event);
         }
@@ -240,144 +237,8 @@ impl Link {
     }
 }
 
-/// Keeps the link connected until the task is dropped.
-pub(super) async fn run(link: Arc<Link>, identity: Identity, inbound: Arc<dyn Inbound>) {
-    let mut jitter = Rng::new(identity.me.0 ^ link.to.0.rotate_left(32) ^ link.channel as u64);
-    let mut backoff = BACKOFF_MIN;
-    let mut last_trouble = String::new();
-    let (mut attempt, mut was_up) = (0, false);
-    loop {
-        if link.dials_on_demand() {
-            while link.has_nothing() {
-                link.ready.notified().await;
-            }
-        }
-        let all = link.all_addresses();
-        let address = &all[attempt % all.len()];
-        let trouble = match timeout(CONNECT_MAX, dial(&link, &identity, inbound.as_ref(), address)).await {
-            Ok(Ok((stream, level))) => {
-                backoff = BACKOFF_MIN;
-                last_trouble.clear();
-                tracing::info!(peer = %link.to, %address, channel = ?link.channel, "connected to a peer");
-                link.set_connected(true);
-                link.report(inbound.as_ref(), LinkEvent::Up(level));
-                let since = Instant::now();
-                let ended = pump(&link, inbound.as_ref(), stream).await;
-                link.set_connected(false);
-                link.report(inbound.as_ref(), LinkEvent::Down);
-                was_up = true;
-                match ended {
-                    LinkEnd::Idle => continue,
-                    // The same address at once: the outcome shows whether the peer has died.
-                    LinkEnd::Lost(error)
-                        if link.channel == Channel::Messages && since.elapsed() >= BACKOFF_MIN =>
-                    {
-                        tracing::info!(peer = %link.to, %address, %error, "the connection to a peer has closed");
-                        continue;
-                    }
-                    LinkEnd::Lost(error) => error.to_string(),
-                }
-            }
-            Ok(Err(error)) => {
-                use io::ErrorKind::{
-                    ConnectionRefused, ConnectionReset, HostUnreachable, NotFound, UnexpectedEof,
-                };
-                let is_closed = matches!(
-                    error.kind(),
-                    ConnectionRefused | ConnectionReset | HostUnreachable | NotFound | UnexpectedEof
-                );
-                if is_closed && link.channel == Channel::Messages {
-                    backoff = backoff.min(CLOSED_PORT_BACKOFF_MAX);
-                }
-                error.to_string()
-            }
-            Err(_) => format!("no connection within {CONNECT_MAX:?}"),
-        };
-        attempt += 1;
-        if std::mem::take(&mut was_up) {
-            link.report(inbound.as_ref(), LinkEvent::Gone);
-        }
-        if link.channel == Channel::Beats {
-            // The next attempt waits for the next beat. The link for messages already warns about this peer.
-            link.set_connected(false);
-            tracing::debug!(peer = %link.to, %address, error = %trouble, "no connection to a peer for beats");
-        } else if trouble != last_trouble {
-            // A repeated error is logged once: an unreachable member must not fill the disk.
-            tracing::warn!(peer = %link.to, %address, channel = ?link.channel, error = %trouble, "no connection to a peer");
-            last_trouble = trouble;
-        }
-        let pause = jitter.span(backoff / 2, backoff);
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            () = link.peer_is_up.notified() => {}
-        }
-        backoff = (backoff * 2).min(BACKOFF_MAX);
-    }
-}
-
-async fn dial(
-    link: &Link,
-    identity: &Identity,
-    inbound: &dyn Inbound,
-    address: &Address,
-) -> io::Result<(PeerStream, Level)> {
-    let mut stream = identity.security.dial(address).await?;
-    let (answer, credentials) = oneshot::channel();
-    inbound.credentials(link.to, answer);
-    let credentials = credentials.await.map_err(|_| io::Error::other("this member is stopping"))?;
-    let hello = Hello {
-        version: WIRE_VERSION,
-        protocol: Bytes::from_static(identity.protocol.as_bytes()),
-        from: hello::Origin { cluster: identity.cluster, member: identity.me },
-        to: link.to,
-        channel: link.channel,
-        addresses: identity
-            .addresses
-            .iter()
-            .take(ADDRESSES_MAX as usize - 2)
-            .map(|address| Bytes::from(address.to_string()))
-            .chain([hello::announcement()])
-            .chain(credentials.map(hello::presented))
-            .collect(),
-    };
-    let mut out = BytesMut::from(&PREAMBLE[..]);
-    frame::encode(&mut out, Kind::Hello, |out| hello.encode(out));
-    stream.write_all(&out).await?;
-    stream.flush().await?;
-    let mut answer = BytesMut::new();
-    loop {
-        if answer.starts_with(b"HTTP/") {
-            return Err(io::Error::other("the peer's port speaks TLS: its address must begin with https://"));
-        }
-        match frame::decode(&mut answer, HELLO_BYTES_MAX).map_err(io::Error::other)? {
-            Some((Kind::Welcome, text)) => return Ok((stream, hello::announced(&text))),
-            Some((Kind::Refused, wire_text)) => {
-                match LinkEvent::of_refusal(identity.me, &wire_text) {
-                    Some(LinkEvent::Removed) => inbound.link(link.to, LinkEvent::Removed),
-                    Some(event) => link.report(inbound, event),
-                    None => {}
-                }
-                let reason = match Rejection::from_wire_text(identity.me, &wire_text) {
-                    Some(rejection) => rejection.to_string(),
-                    None => String::from_utf8_lossy(&wire_text).into_owned(),
-                };
-                return Err(io::Error::other(format!("the peer refused: {reason}")));
-            }
-            Some((kind, _)) => {
-                return Err(io::Error::other(format!("expected a handshake reply, got {kind:?}")));
-            }
-            None => {}
-        }
-        if stream.read_buf(&mut answer).await? == 0 {
-            return Err(io::Error::new(
-                io::ErrorKind::UnexpectedEof,
-                "the peer closed the connection during the handshake",
-            ));
-        }
-    }
-}
-
-enum LinkEnd {
+/// Why a connection has ended.
+pub(super) enum LinkEnd {
     /// An idle bulk connection was closed.
     Idle,
     /// The connection broke.
@@ -385,7 +246,7 @@ enum LinkEnd {
 }
 
 /// Writes the queue and sends pings until the connection ends.
-async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream) -> LinkEnd {
+pub(super) async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream) -> LinkEnd {
     let (reader, writer) = match stream::split(stream) {
         Ok(both) => both,
         Err(error) => return LinkEnd::Lost(error),

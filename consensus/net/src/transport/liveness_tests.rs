@@ -9,7 +9,7 @@ use crate::PeerTls;
 const HEARTBEAT: Duration = Duration::from_millis(20);
 
 /// Mutual TLS with a new CA and a certificate for 127.0.0.1.
-fn certificates(directory: &Path) -> PeerTls {
+pub(super) fn certificates(directory: &Path) -> PeerTls {
     let mut ca = rcgen::CertificateParams::default();
     ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     ca.distinguished_name.push(rcgen::DnType::CommonName, "CA");

@@ -7,10 +7,14 @@
 //! message is dropped, because protocols retransmit and newer messages are worth more. Snapshot chunks have connections
 //! of their own, opened on demand, so that they never delay messages. So do liveness beats, so that nothing delays them.
 //!
+//! A peer with several URLs, or with a host name that has several addresses, has several routes. `probes` watches each
+//! of them, and `redial` moves the connections away from one that stops answering.
+//!
 //! With plain text, the network between members must be trusted; `secure` has TLS.
 
 mod accept;
 mod beats;
+mod dial;
 mod frame;
 mod hello;
 mod link;
@@ -18,6 +22,8 @@ mod link;
 mod no_tls;
 mod numbers;
 mod pages;
+mod probes;
+mod redial;
 #[cfg(feature = "any-tls")]
 mod secure;
 mod stream;
@@ -35,6 +41,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use beats::{Beats, Repeater};
+use dial::Dialler;
 pub use frame::FRAME_BYTES_MAX;
 pub use hello::Channel;
 
@@ -43,6 +50,8 @@ use link::{Link, Urgency};
 pub use no_tls::{PeerSecurity, PeerTls};
 pub use numbers::PeerNumbers;
 pub use pages::MEMBERSHIP_PATH;
+use probes::Routes;
+use redial::Redialler;
 #[cfg(feature = "any-tls")]
 pub use secure::PeerSecurity;
 
@@ -50,6 +59,13 @@ use crate::{Address, Listener};
 
 /// How long connecting to a peer may take.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
+/// The longest pause after a failed connection attempt.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The longest pause if nothing answers at a peer's port. A member that starts there listens only briefly for peers that
+/// know more than its disk.
+const CLOSED_PORT_BACKOFF_MAX: Duration = Duration::from_millis(100);
+/// The heartbeat interval that paces the probes, unless [`Transport::with_heartbeat`] gives another.
+const DEFAULT_HEARTBEAT: Duration = Duration::from_millis(100);
 /// How long a peer may be silent until its connection is closed.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// The interval of pings.
@@ -130,8 +146,9 @@ struct Peer {
     talk: Arc<Link>,
     bulk: Arc<Link>,
     beats: Beats,
+    routes: Arc<Routes>,
     numbers: Arc<PeerNumbers>,
-    /// The tasks of the links, which end when this is dropped.
+    /// The tasks of the links and the probes, which end when this is dropped.
     _tasks: JoinSet<()>,
     /// The peer's process that was admitted last. Its own connections close when this changes, or is dropped.
     process: watch::Sender<Option<u64>>,
@@ -154,6 +171,7 @@ pub struct Transport {
     shared: Arc<Shared>,
     accepting: JoinSet<()>,
     repeater: Mutex<Option<Repeater>>,
+    heartbeat: Duration,
 }
 
 impl Transport {
@@ -165,7 +183,13 @@ impl Transport {
         for listener in listeners {
             accepting.spawn(accept::run(listener, shared.clone()));
         }
-        Transport { shared, accepting, repeater: Mutex::default() }
+        Transport { shared, accepting, repeater: Mutex::default(), heartbeat: DEFAULT_HEARTBEAT }
+    }
+
+    /// Sets the member's heartbeat interval, which determines how soon a failed route to a peer is left.
+    #[must_use]
+    pub fn with_heartbeat(self, heartbeat: Duration) -> Transport {
+        Transport { heartbeat, ..self }
     }
 
     /// Closes the peer ports, and waits until they can be bound again.
@@ -193,20 +217,23 @@ impl Transport {
             let numbers = Arc::new(PeerNumbers::default());
             let link = |channel| Arc::new(Link::new(id, channel, addresses.clone(), numbers.clone()));
             let links = [Channel::Messages, Channel::Bulk, Channel::Beats].map(link);
+            let routes = Arc::new(Routes::new(self.heartbeat, numbers.clone()));
+            let dialler = Dialler {
+                identity: self.shared.identity.clone(),
+                inbound: self.shared.inbound.clone(),
+                to: id,
+            };
             let mut tasks = JoinSet::new();
+            tasks.spawn(probes::run(routes.clone(), addresses.clone(), dialler.clone()));
             for link in &links {
                 if let Some(before) = before.get(&id) {
                     link.peer_says(before.clone());
                 }
-                tasks.spawn(link::run(
-                    link.clone(),
-                    self.shared.identity.clone(),
-                    self.shared.inbound.clone(),
-                ));
+                tasks.spawn(Redialler::new(link.clone(), routes.clone(), dialler.clone()).run());
             }
             let [talk, bulk, beats] = links;
             let (beats, process) = (Beats::new(beats), watch::Sender::new(None));
-            peers.insert(id, Peer { talk, bulk, beats, numbers, _tasks: tasks, process });
+            peers.insert(id, Peer { talk, bulk, beats, routes, numbers, _tasks: tasks, process });
         }
     }
 

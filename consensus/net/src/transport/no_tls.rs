@@ -1,9 +1,10 @@
 //! What replaces TLS in a build without it. A request for TLS is an error, and never falls back to plain text.
 
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
-use super::stream::{self, PeerStream};
+use super::stream::{self, PeerStream, PlainStream};
 use crate::Address;
 
 pub(super) fn unsupported() -> io::Error {
@@ -51,6 +52,16 @@ impl PeerSecurity {
 
     /// Connects to a member.
     pub(crate) async fn dial(&self, address: &Address) -> io::Result<PeerStream> {
-        if address.scheme.is_tls() { Err(unsupported()) } else { stream::connect(address, None).await }
+        if address.scheme.is_tls() { Err(unsupported()) } else { stream::connect(address, None, None).await }
+    }
+
+    /// This build leaves the local address of connections to the system.
+    pub(super) fn local_address(&self) -> Option<IpAddr> {
+        None
+    }
+
+    /// Refuses a connection whose address asks for TLS.
+    pub(super) async fn secure(&self, plain: PlainStream, address: &Address) -> io::Result<PeerStream> {
+        if address.scheme.is_tls() { Err(unsupported()) } else { Ok(plain) }
     }
 }

@@ -18,6 +18,10 @@ pub struct PeerNumbers {
     pub round_trips: Histogram,
     /// Whether the link to it is connected.
     pub connected: AtomicBool,
+    /// How often the link for messages has left a route that did not answer.
+    pub route_switches: AtomicU64,
+    /// The routes whose probe has no connection; 0 for a peer with one route, which is not probed.
+    pub unreachable_routes: AtomicU64,
 }
 
 impl Default for PeerNumbers {
@@ -29,6 +33,8 @@ impl Default for PeerNumbers {
             // From 0.1 ms to 3 s.
             round_trips: Histogram::doubling(Duration::from_micros(100), 16),
             connected: AtomicBool::new(false),
+            route_switches: AtomicU64::new(0),
+            unreachable_routes: AtomicU64::new(0),
         }
     }
 }

@@ -11,7 +11,7 @@ use synod_tls::{TlsError, handshake};
 use tokio_util::either::Either;
 
 use super::CONNECT_MAX;
-use super::stream::{self, PeerStream};
+use super::stream::{self, PeerStream, PlainStream};
 use crate::{Address, PeerTls, TlsPort};
 
 /// The certificates for connections between members.
@@ -58,7 +58,18 @@ impl PeerSecurity {
 
     /// Connects to a member.
     pub(crate) async fn dial(&self, address: &Address) -> io::Result<PeerStream> {
-        let socket = match stream::connect(address, self.settings.local).await? {
+        let plain = stream::connect(address, None, self.local_address()).await?;
+        self.secure(plain, address).await
+    }
+
+    /// The address that connections to members are opened from, if one is configured.
+    pub(super) fn local_address(&self) -> Option<IpAddr> {
+        self.settings.local
+    }
+
+    /// The client's part of TLS on a connection to `address`, if its scheme asks for that.
+    pub(super) async fn secure(&self, plain: PlainStream, address: &Address) -> io::Result<PeerStream> {
+        let socket = match plain {
             plain if !address.scheme.is_tls() => return Ok(Either::Left(plain)),
             Either::Left(tcp) => Socket::from(tcp),
             Either::Right(unix) => Socket::from(unix),

@@ -1,7 +1,7 @@
 //! A dialled connection to a member, and its two directions.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 #[cfg(feature = "any-tls")]
 use std::sync::Arc;
 
@@ -19,7 +19,8 @@ use crate::Address;
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MAX: std::time::Duration = std::time::Duration::from_secs(5);
 
-type PlainStream = Either<TcpStream, UnixStream>;
+/// A connection before TLS.
+pub(super) type PlainStream = Either<TcpStream, UnixStream>;
 
 /// A connection to a member, in plain text or with TLS.
 #[cfg(feature = "any-tls")]
@@ -27,19 +28,32 @@ pub(crate) type PeerStream = Either<PlainStream, Box<TlsStream>>;
 #[cfg(not(feature = "any-tls"))]
 pub(crate) type PeerStream = PlainStream;
 
-/// Opens the socket, from the address `local` if there is one.
-pub(super) async fn connect(address: &Address, local: Option<IpAddr>) -> io::Result<PlainStream> {
+/// Opens the socket, from the address `local` if there is one. `remote` replaces the lookup of the URL's host.
+pub(super) async fn connect(
+    address: &Address,
+    remote: Option<SocketAddr>,
+    local: Option<IpAddr>,
+) -> io::Result<PlainStream> {
     if let Some(path) = address.path() {
         return UnixStream::connect(path).await.map(Either::Right);
     }
+    let authority = remote.map_or_else(|| address.authority(), |remote| remote.to_string());
     let stream = match local {
-        None => TcpStream::connect(address.authority()).await?,
-        Some(local) => connect_from(local, &address.authority()).await?,
+        None => TcpStream::connect(authority).await?,
+        Some(local) => connect_from(local, &authority).await?,
     };
     stream.set_nodelay(true)?;
     #[cfg(target_os = "linux")]
     socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
     Ok(Either::Left(stream))
+}
+
+/// The address at the other end of a TCP connection.
+pub(super) fn remote_address(stream: &PlainStream) -> Option<SocketAddr> {
+    match stream {
+        Either::Left(tcp) => tcp.peer_addr().ok(),
+        Either::Right(_) => None,
+    }
 }
 
 /// Connects from a local address.

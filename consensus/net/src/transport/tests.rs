@@ -15,6 +15,8 @@ use crate::Scheme;
 mod liveness;
 #[path = "pinned_tests.rs"]
 mod pinned;
+#[path = "route_tests.rs"]
+mod routes;
 
 /// A test that takes longer than this hangs.
 const PATIENCE: Duration = Duration::from_secs(60);

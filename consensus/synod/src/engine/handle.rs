@@ -64,7 +64,8 @@ impl<W: Send + 'static> Engine<W> {
     ) -> Result<impl Future<Output = Result<(), Error>> + Send + use<W, P, S>, Error> {
         let Parts { config, settings, peers, found, machine, service, .. } = parts;
         let port = PeerPort { inbox: self.0.inbox.clone(), pages: parts.pages };
-        let transport = Transport::start(parts.identity, parts.listeners, Arc::new(port));
+        let transport = Transport::start(parts.identity, parts.listeners, Arc::new(port))
+            .with_heartbeat(settings.heartbeat);
         transport.repeat_beats(settings.heartbeat, settings.election_timeout * 2);
         let (inbox, numbers) = (self.0.inbox.clone(), self.0.disk.clone());
         let files = parts.log.disk();

@@ -96,7 +96,7 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
     let peers = engine.peer_numbers();
     let me = format!("{:x}", shared.identity.member.0);
     let names: Vec<String> = peers.iter().map(|(id, _)| format!("{:x}", id.0)).collect();
-    let figures: [(&str, Kind, &str, &str, Read); 3] = [
+    let figures: [(&str, Kind, &str, &str, Read); 5] = [
         (
             "etcd_network_peer_sent_bytes_total",
             Kind::Counter,
@@ -117,6 +117,20 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
             "To",
             "The total number of send failures from peers.",
             |peer| peer.send_failures.load(Relaxed),
+        ),
+        (
+            "synod_peer_address_switches_total",
+            Kind::Counter,
+            "To",
+            "How often this member has left an address of a peer that did not answer for another one.",
+            |peer| peer.route_switches.load(Relaxed),
+        ),
+        (
+            "synod_peer_unreachable_addresses",
+            Kind::Gauge,
+            "To",
+            "The addresses of a peer that do not answer. Always 0 for a peer with one address.",
+            |peer| peer.unreachable_routes.load(Relaxed),
         ),
     ];
     for (name, kind, label, help, read) in figures {

@@ -1,0 +1,193 @@
+//! The task of a link: it chooses a route, connects, and connects again when the connection breaks or the route fails.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use synod_core::Rng;
+use synod_node::LinkEvent;
+
+use super::dial::{Connection, DialError, Dialler, Route};
+use super::link::{self, Link, LinkEnd};
+use super::probes::Routes;
+use super::{BACKOFF_MAX, CLOSED_PORT_BACKOFF_MAX, Channel};
+
+/// The first pause after a failed connection attempt.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+
+/// How the use of a route has ended.
+enum RouteEnd {
+    /// An idle connection for snapshot chunks was closed.
+    Idle,
+    /// The link continues on this route, without a pause.
+    ContinueOn(Route),
+    /// The route has failed, with this error.
+    Failed(String),
+}
+
+/// Keeps one link connected.
+pub(super) struct Redialler {
+    link: Arc<Link>,
+    routes: Arc<Routes>,
+    dialler: Dialler,
+    jitter: Rng,
+    /// The longest pause after the next failure.
+    backoff: Duration,
+    /// The number of pauses so far. It selects the URL to try when no probe knows a working route.
+    pauses: usize,
+    /// The routes that have failed since the last connection or pause.
+    failed: Vec<Route>,
+    /// Whether the link has been connected since the last pause.
+    was_up: bool,
+    /// The last error that was logged.
+    last_error: String,
+}
+
+impl Redialler {
+    pub(super) fn new(link: Arc<Link>, routes: Arc<Routes>, dialler: Dialler) -> Redialler {
+        let seed = dialler.identity.me.0 ^ dialler.to.0.rotate_left(32) ^ link.channel as u64;
+        Redialler {
+            link,
+            routes,
+            dialler,
+            jitter: Rng::new(seed),
+            backoff: BACKOFF_MIN,
+            pauses: 0,
+            failed: Vec::new(),
+            was_up: false,
+            last_error: String::new(),
+        }
+    }
+
+    /// Runs until the task is dropped.
+    pub(super) async fn run(mut self) {
+        loop {
+            self.link.wanted().await;
+            let mut route = self.routes.working(&[]).unwrap_or_else(|| self.next_url());
+            loop {
+                match self.use_route(&route).await {
+                    RouteEnd::Idle => break,
+                    RouteEnd::ContinueOn(next) => route = next,
+                    RouteEnd::Failed(error) => {
+                        self.log_failure(&route, error);
+                        self.failed.push(route);
+                        // A network that rejects packets must not make the peer look dead while another one works.
+                        let Some(next) = self.routes.working(&self.failed) else {
+                            self.pause().await;
+                            break;
+                        };
+                        route = next;
+                    }
+                }
+            }
+        }
+    }
+
+    fn next_url(&self) -> Route {
+        let all = self.link.all_addresses();
+        Route::to_host(&all[self.pauses % all.len()])
+    }
+
+    /// Connects over a route, and writes the link's queue to it for as long as the route works.
+    async fn use_route(&mut self, route: &Route) -> RouteEnd {
+        let dialled = tokio::select! {
+            biased;
+            dialled = self.dialler.dial(route, self.link.channel) => dialled,
+            next = self.routes.overtakes_attempt(route) => return RouteEnd::ContinueOn(next),
+        };
+        match dialled {
+            Ok(connection) => self.use_connection(route, connection).await,
+            Err(error) => {
+                self.on_dial_error(&error);
+                RouteEnd::Failed(error.to_string())
+            }
+        }
+    }
+
+    async fn use_connection(&mut self, route: &Route, connection: Connection) -> RouteEnd {
+        let Connection { stream, level, remote } = connection;
+        self.backoff = BACKOFF_MIN;
+        self.failed.clear();
+        self.last_error.clear();
+        self.was_up = true;
+        let link = self.link.as_ref();
+        let inbound = self.dialler.inbound.as_ref();
+        let peer = self.dialler.to;
+        let is_for_messages = link.channel == Channel::Messages;
+
+        tracing::info!(%peer, address = %route, channel = ?link.channel, "connected to a peer");
+        if is_for_messages {
+            self.routes.on_peer_reached();
+        }
+        link.set_connected(true);
+        link.report(inbound, LinkEvent::Up(level));
+        let opened = Instant::now();
+        let end = tokio::select! {
+            biased;
+            end = link::pump(link, inbound, stream) => match end {
+                LinkEnd::Idle => RouteEnd::Idle,
+                // The same route at once: the outcome shows whether the peer has died.
+                LinkEnd::Lost(error) if is_for_messages && opened.elapsed() >= BACKOFF_MIN => {
+                    tracing::info!(%peer, address = %route, %error, "the connection to a peer has closed");
+                    RouteEnd::ContinueOn(route.clone())
+                }
+                LinkEnd::Lost(error) => RouteEnd::Failed(error.to_string()),
+            },
+            next = self.routes.overtakes_connection(route, remote, link.channel) => {
+                if is_for_messages {
+                    tracing::warn!(%peer, from = %route, to = %next, "an address of a peer does not answer; switching to another");
+                    link.numbers.route_switches.fetch_add(1, Ordering::Relaxed);
+                }
+                RouteEnd::ContinueOn(next)
+            }
+        };
+        link.set_connected(false);
+        link.report(inbound, LinkEvent::Down);
+        end
+    }
+
+    fn on_dial_error(&mut self, error: &DialError) {
+        if error.is_closed_port() && self.link.channel == Channel::Messages {
+            self.backoff = self.backoff.min(CLOSED_PORT_BACKOFF_MAX);
+        }
+        let DialError::Refused { wire_text, .. } = error else { return };
+        let inbound = self.dialler.inbound.as_ref();
+        match LinkEvent::of_refusal(self.dialler.identity.me, wire_text) {
+            Some(LinkEvent::Removed) => inbound.link(self.dialler.to, LinkEvent::Removed),
+            Some(event) => self.link.report(inbound, event),
+            None => {}
+        }
+    }
+
+    fn log_failure(&mut self, route: &Route, error: String) {
+        let peer = self.dialler.to;
+        if self.link.channel == Channel::Beats {
+            // The link for messages already warns about this peer.
+            tracing::debug!(%peer, address = %route, %error, "no connection to a peer for beats");
+        } else if error != self.last_error {
+            // A repeated error is logged once: an unreachable member must not fill the disk.
+            tracing::warn!(%peer, address = %route, channel = ?self.link.channel, %error, "no connection to a peer");
+            self.last_error = error;
+        }
+    }
+
+    /// Reports that no route works, and waits before the next attempt.
+    async fn pause(&mut self) {
+        self.pauses += 1;
+        self.failed.clear();
+        if self.was_up {
+            self.link.report(self.dialler.inbound.as_ref(), LinkEvent::Gone);
+            self.was_up = false;
+        }
+        if self.link.channel == Channel::Beats {
+            // This drops the queued beat, so the next attempt waits for the next beat.
+            self.link.set_connected(false);
+        }
+        let pause = self.jitter.span(self.backoff / 2, self.backoff);
+        tokio::select! {
+            () = tokio::time::sleep(pause) => {}
+            () = self.link.peer_is_up.notified() => {}
+        }
+        self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+    }
+}
