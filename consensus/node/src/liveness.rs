@@ -21,6 +21,9 @@ use crate::{Application, Beat, Detection, Envelope, Host, LinkEvent, Node, Repor
 /// need that long to suspect the leader, too.
 const ISOLATED_HEARTBEATS: u32 = 3;
 
+/// With a fixed timeout, a peer that returns from an outage supports an early election only after this many heartbeats.
+const RECONNECT_HEARTBEATS: u32 = 3;
+
 /// A peer's outages are forgotten after this many election timeouts without one.
 const OUTAGE_MEMORY: u32 = 600;
 
@@ -76,6 +79,24 @@ impl PeerHealth {
         self.led == Some((term, false))
     }
 
+    /// When this member last had contact with the peer, if it is unreachable.
+    fn lost_at(&self) -> Option<Time> {
+        let (_, noticed_at) = self.outages;
+        if self.is_silent {
+            Some(self.heard)
+        } else if self.is_closed {
+            Some(noticed_at)
+        } else {
+            None
+        }
+    }
+
+    /// When the peer became reachable again, if it has had an outage.
+    fn returned_at(&self) -> Option<Time> {
+        let (count, _) = self.outages;
+        if count == 0 { None } else { self.reachable_since }
+    }
+
     /// When it counts as silent, unless it does already.
     fn silent_at(&self, settings: &Settings) -> Option<Time> {
         let timeout = match self.expects {
@@ -105,8 +126,8 @@ pub(crate) struct Liveness {
     /// Since when a quorum has lost the leader, and when this member last campaigned because of that.
     agreed_since: Option<Time>,
     campaigned_at: Option<Time>,
-    /// Since when there has been neither a leader nor a quorum that could elect one.
-    cut_off_since: Option<Time>,
+    /// When this member counts as isolated; `None` while it reaches a leader, or a quorum that could elect one.
+    isolated_at: Option<Time>,
     pub(crate) is_isolated: bool,
     pub(crate) sync_time: Duration,
 }
@@ -156,7 +177,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             peer.heard = now.min(peer.heard + paused);
             peer.detector.skip_gap();
         }
-        self.liveness.cut_off_since = self.liveness.cut_off_since.map(|since| now.min(since + paused));
+        self.liveness.isolated_at = self.liveness.isolated_at.map(|at| at + paused);
         self.replica.hint(now, Hint::Paused(paused));
     }
 
@@ -332,9 +353,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             || self.is_quorum(can_help)
             || self.replica.protocol().decides_alone()
             || !self.roster.latest().contains(me);
-        let since = (!is_connected).then(|| self.liveness.cut_off_since.unwrap_or(now));
-        self.liveness.cut_off_since = since;
-        let isolated_at = since.map(|since| since + self.settings.heartbeat * ISOLATED_HEARTBEATS);
+        let isolated_at = match self.liveness.isolated_at {
+            _ if is_connected => None,
+            Some(at) => Some(at),
+            None => Some(now + self.isolation_delay(now)),
+        };
+        self.liveness.isolated_at = isolated_at;
         let is_isolated = isolated_at.is_some_and(|at| at <= now);
         match (std::mem::replace(&mut self.liveness.is_isolated, is_isolated), is_isolated) {
             (false, true) => tracing::warn!(
@@ -344,6 +368,23 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             _ => {}
         }
         isolated_at.filter(|_| !is_isolated)
+    }
+
+    /// How long this member, which has just lost its leader and its quorum, waits before it counts as isolated.
+    fn isolation_delay(&self, now: Time) -> Duration {
+        let delay = self.settings.heartbeat * ISOLATED_HEARTBEATS;
+        if self.settings.detection != Detection::Fixed {
+            return delay;
+        }
+        // The operator has said how long an outage may last before clients notice it. A silent peer has used that time
+        // up already, but a closed connection is known at once.
+        let mut outage_began = Time::ZERO;
+        for (id, peer) in &self.liveness.peers {
+            if !self.reaches(now, *id) {
+                outage_began = outage_began.max(peer.lost_at().unwrap_or(now));
+            }
+        }
+        delay + self.settings.election_timeout.saturating_sub(now.since(outage_began))
     }
 
     /// Sends a beat if one is due, or if this member's view has changed.
@@ -400,9 +441,17 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             None => heartbeat / 10,
         };
         let wait: Duration = self.roster.latest().voters.iter().copied().map(wait_for).sum();
+        let supporters = self.liveness.peers.iter().filter(|(id, _)| agreeing(**id).is_some());
+        let last_return = supporters.filter_map(|(_, peer)| peer.returned_at()).max();
         let since = *self.liveness.agreed_since.get_or_insert(now);
         let again = self.liveness.campaigned_at.filter(|at| *at >= since).map(|at| at + heartbeat);
-        let due = again.unwrap_or(since + head_start + wait);
+        let mut due = again.unwrap_or(since + head_start + wait);
+        if let Some(returned_at) = last_return
+            && self.settings.detection == Detection::Fixed
+        {
+            // After an outage between all members, the connections return one by one, and the leader's may be the last.
+            due = due.max(returned_at + heartbeat * RECONNECT_HEARTBEATS);
+        }
         if due > now {
             return Some(due);
         }
