@@ -91,21 +91,52 @@ impl Caller {
         })
     }
 
+    /// Whether the caller belongs to a cluster that has data. A node that starts before its founder does not.
+    pub(crate) fn has_data(&self) -> bool {
+        let Some(theirs) = self.greeting.credentials else { return false };
+        theirs.has_history || theirs.is_restored || theirs.expected_directory.is_some()
+    }
+
     /// What the call shows to the only founder.
     #[must_use]
-    pub fn report(&self, LoneFounder { id, cluster, founders_digest, name }: LoneFounder) -> PeerReport {
-        let has_run = match self.greeting.credentials {
-            None => self.cluster == cluster,
-            Some(theirs) if theirs.founders_digest != founders_digest => false,
-            // A node that is to join may start before the founder.
-            Some(theirs) if self.cluster == cluster => {
-                theirs.has_history || theirs.expected_directory.is_some()
-            }
-            // A restore has changed the cluster's ID.
-            Some(_) => self.has_known(id, name),
-        };
-        if has_run && !Mutant::AsksOnlyFounders.is_on() { PeerReport::HasRun } else { PeerReport::Unknown }
+    pub fn report(&self, founder: LoneFounder) -> PeerReport {
+        if Mutant::AsksOnlyFounders.is_on() {
+            return PeerReport::Unknown;
+        }
+        if self.expects(founder) { PeerReport::HasRun } else { PeerReport::Unknown }
     }
+
+    /// Whether the caller's cluster has data, and expects the founder at this address.
+    ///
+    /// Otherwise the caller is a stranger, such as a cluster that still dials the address of a dead member.
+    fn expects(&self, founder: LoneFounder) -> bool {
+        let Some(theirs) = self.greeting.credentials else {
+            // An older release says nothing about its data.
+            return self.cluster == founder.cluster;
+        };
+        if !self.has_data() || theirs.founders_digest != founder.founders_digest {
+            return false;
+        }
+        if self.cluster == founder.cluster {
+            return true;
+        }
+        if Mutant::FoundsBesideRestoredCluster.is_on() {
+            return self.has_known(founder.id, founder.name);
+        }
+        // A restore changes the cluster ID, and a replacement changes the member ID. So only a name can show that the
+        // caller expects another member. A member that was added, and has not started, has no name yet.
+        let are_both_named = theirs.expected_name != 0 && founder.name != 0;
+        let expects_another_name = are_both_named && !is_same_name(theirs.expected_name, founder.name);
+        self.to == founder.id || !expects_another_name
+    }
+}
+
+/// Whether two [name digests](crate::name_digest) are of one name, whatever their tokens.
+///
+/// Members that join later are often started without the token, and a restore often gets a new one.
+fn is_same_name(one: u64, other: u64) -> bool {
+    const NAME_BITS: u64 = 0xffff_ffff;
+    one & NAME_BITS == other & NAME_BITS
 }
 
 /// What the process knows of itself.
@@ -157,6 +188,62 @@ impl Arrival {
 mod tests {
     use super::PeerReport::{AwaitsAdded, AwaitsFounder, Empty, HasRun, NotListed, Unknown};
     use super::*;
+    use crate::{Credentials, name_digest};
+
+    const FOUNDER_ID: NodeId = NodeId(1);
+    const OTHER_ID: NodeId = NodeId(9);
+
+    /// A member with data, of another cluster ID, that has never met the member that it dials.
+    fn caller(to: NodeId, expected_name: u64) -> Caller {
+        let credentials = Credentials {
+            process: 1,
+            directory: 1,
+            has_history: true,
+            is_restored: false,
+            founders_digest: 0,
+            expected_directory: None,
+            expected_name,
+            has_quorum: true,
+            exchanges: None,
+        };
+        let greeting = Greeting {
+            from: NodeId(2),
+            addresses: Vec::new(),
+            level: synod_core::Level::CURRENT,
+            credentials: Some(credentials),
+        };
+        Caller { cluster: 8, to, greeting }
+    }
+
+    fn founder() -> LoneFounder {
+        LoneFounder { id: FOUNDER_ID, cluster: 7, founders_digest: 0, name: name_digest("token", "m1") }
+    }
+
+    /// A cluster with another ID keeps a founder from starting, unless it expects a member of another name and ID.
+    #[test]
+    fn only_a_stranger_lets_the_founder_start() {
+        for (to, expected_name, report) in [
+            (OTHER_ID, 0, HasRun),
+            (OTHER_ID, name_digest("token", "m1"), HasRun),
+            (OTHER_ID, name_digest("new token", "m1"), HasRun),
+            (FOUNDER_ID, name_digest("token", "renamed"), HasRun),
+            (OTHER_ID, name_digest("token", "m7"), Unknown),
+        ] {
+            assert_eq!(caller(to, expected_name).report(founder()), report, "{to} {expected_name:x}");
+        }
+    }
+
+    /// A caller without data does not keep a founder from starting, but a restored one does, even before its first leader.
+    #[test]
+    fn a_caller_needs_data() {
+        for (is_restored, report) in [(false, Unknown), (true, HasRun)] {
+            let mut caller = caller(FOUNDER_ID, 0);
+            let credentials = caller.greeting.credentials.as_mut().expect("it has credentials");
+            credentials.has_history = false;
+            credentials.is_restored = is_restored;
+            assert_eq!(caller.report(founder()), report);
+        }
+    }
 
     /// One member that is silent, or knows better, keeps a process from voting under its initial ID.
     #[test]

@@ -61,4 +61,14 @@ synod_core::thread_mutants! {
     GateIgnoresBarred,
     /// A disk that has hung once delays elections for four times as long as it hung.
     RemembersHungDisk,
+    /// A founder without data creates a cluster while a restored cluster, which has added it again, dials it.
+    FoundsBesideRestoredCluster,
+    /// A member that another cluster dials raises no alert, unless that cluster has met it before.
+    ReportsOnlyKnownRivals,
+    /// A reply goes to the client that waits under the command's number, even if a reverted process has used it twice.
+    RepliesByNumberAlone,
+    /// A process that was reverted or cloned with its memory is admitted, although it has forgotten messages.
+    IgnoresExchangeCounts,
+    /// A reverted process takes part, although a restarted peer remembers promises that it has forgotten.
+    IgnoresForgottenPromises,
 }

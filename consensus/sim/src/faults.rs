@@ -79,11 +79,19 @@ kinds! {
     Rollback "rollback" "An older copy of a data directory is put back.",
     LateMount "late-mount" "A founder starts without its volume, also after the cluster has grown.",
     Clone "clone" "A copy of a data directory is started elsewhere, while its member runs.",
-    MissedRestore "missed-restore" "A backup is restored on all members but one.",
+    MissedRestore "missed-restore" "A backup is restored on all members but one, or the founder of a restored cluster returns alone.",
+    Revert "revert" "A running machine is reverted to a snapshot with its memory, or is cloned.",
+    VolumeSnapshots "volume-snapshots" "Snapshots of all volumes, taken at different moments, are put back.",
 }
 
-pub(crate) const ACCIDENTS: [FaultKind; 4] =
-    [FaultKind::Rollback, FaultKind::LateMount, FaultKind::Clone, FaultKind::MissedRestore];
+pub(crate) const ACCIDENTS: [FaultKind; 6] = [
+    FaultKind::Rollback,
+    FaultKind::LateMount,
+    FaultKind::Clone,
+    FaultKind::MissedRestore,
+    FaultKind::Revert,
+    FaultKind::VolumeSnapshots,
+];
 
 impl FaultKind {
     /// Whether it is an operator's accident with a data directory.

@@ -2,6 +2,10 @@
 //!
 //! A restore changes the IDs of cluster and members, so the two sides exchange no claims. They meet only in the handshake.
 //!
+//! Every caller with data is reported as a conflict, because the clients of its cluster may come to this member too.
+//! But a caller may be a stranger with a wrong address. So a member stops only if the caller has known it by its name
+//! or ID, and then by these rules:
+//!
 //! | this member | the caller | who stops |
 //! |---|---|---|
 //! | has founded a cluster of one on an empty directory | | this member |
@@ -24,15 +28,25 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// If the caller must learn more than that.
     pub fn greeted_by_other_cluster(&mut self, now: Time, caller: &Caller) -> Result<(), Rejection> {
         let (greeting, settings) = (&caller.greeting, &self.settings);
-        let is_related = |it: &Credentials| it.founders_digest == settings.founders_digest;
-        let Some(theirs) = greeting.credentials.filter(is_related) else { return Ok(()) };
+        let Some(theirs) = greeting.credentials else { return Ok(()) };
+        let has_same_founders = theirs.founders_digest == settings.founders_digest;
         let name = settings.attributes.as_ref().map_or(0, |own| name_digest(&settings.token, &own.name));
+        let mut is_conflict = caller.has_data();
+        if Mutant::ReportsOnlyKnownRivals.is_on() {
+            is_conflict = theirs.expected_directory.is_some();
+        }
         let outcome = self.with_guard(|node, guard| {
-            let peer = node.roster.member_at(&greeting.addresses);
-            if theirs.expected_directory.is_some() || peer.is_some() && theirs.has_history {
-                node.report_conflict(guard, greeting.from, theirs.process, "it has another cluster ID");
+            if is_conflict {
+                let reason =
+                    "it has another cluster ID, and expects one of its members at this member's address";
+                node.report_conflict(guard, greeting.from, theirs.process, reason);
             }
-            if let Some(peer) = peer.filter(|_| theirs.is_restored) {
+            if !has_same_founders {
+                return Ok(());
+            }
+            if theirs.is_restored
+                && let Some(peer) = node.roster.member_at(&greeting.addresses)
+            {
                 guard.restored_elsewhere.insert(peer, now);
             }
             if !caller.has_known(node.id(), name) {
@@ -46,7 +60,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         outcome.unwrap_or(Ok(()))
     }
 
-    /// The same for a caller with this cluster's ID, which a backup keeps when it is restored for the second time.
+    /// Whether this run has reported that the peer is on another history.
+    pub fn has_reported_conflict(&self, peer: NodeId) -> bool {
+        self.history.as_ref().is_some_and(|guard| guard.reported.contains_key(&peer))
+    }
+
+    /// Checks a caller with this cluster's ID, which a backup keeps when it is restored for the second time.
     pub(crate) fn check_rival(&mut self, now: Time, greeting: &Greeting) -> Result<(), Rejection> {
         let (from, Some(theirs)) = (greeting.from, greeting.credentials) else { return Ok(()) };
         let outcome = self.with_guard(|node, guard| {

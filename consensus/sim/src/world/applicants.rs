@@ -130,7 +130,7 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// Deposed leaders are asked, too.
-    fn ask_leaders(&mut self, request: &MemberRequest) {
+    pub(super) fn ask_leaders(&mut self, request: &MemberRequest) {
         for id in (1..=self.nodes.len() as u64).map(NodeId) {
             let leads =
                 self.node(id).running.as_ref().is_some_and(|it| it.member.status().leader == Some(id));

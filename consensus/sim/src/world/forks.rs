@@ -40,11 +40,19 @@ impl<F: Family, S: Subject> World<F, S> {
         let is_final = self.ledger.judging() == Judging::Places;
         match (kinds[self.rng.below(kinds.len() as u64) as usize], &voters[..]) {
             (FaultKind::Clone, _) => self.try_clone(voters[0]),
+            (FaultKind::Revert, _) => self.run_revert_trial(&voters),
+            (FaultKind::VolumeSnapshots, _) if is_final => self.put_all_volumes_back(&voters),
             (FaultKind::LateMount, _) => self.start_alone_without_volume(&voters),
             (FaultKind::MissedRestore, _) if is_final && self.plan.nodes > 1 => {
                 self.restore_all_but_one(&voters)
             }
-            (FaultKind::MissedRestore, _) if is_final => self.restore_founder_alone(&voters),
+            (FaultKind::MissedRestore, _) if is_final => {
+                if self.restore_changes_id && self.rng.chance(0.5) {
+                    self.restart_replaced_founder(&voters);
+                } else {
+                    self.restore_founder_alone(&voters);
+                }
+            }
             (FaultKind::Rollback, &[old, back, late]) if is_final => self.roll_back_unseen(old, back, late),
             (FaultKind::Rollback, &[dead, back, writer, _, _]) if self.plan.is_automatic => {
                 self.block_a_repair(dead, back, writer);
@@ -56,13 +64,13 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    fn begin_fork(&mut self, id: NodeId, kind: FaultKind, text: &str) {
+    pub(super) fn begin_fork(&mut self, id: NodeId, kind: FaultKind, text: &str) {
         self.is_forked = true;
         self.fault(Some(id), kind, FaultDuration::AMoment, || text.to_owned());
     }
 
     /// Runs with writes at one member until `is_done`, or for the time in which a cluster must recover.
-    fn write_until(&mut self, at: NodeId, is_done: impl Fn(&mut Self) -> bool) -> bool {
+    pub(super) fn write_until(&mut self, at: NodeId, is_done: impl Fn(&mut Self) -> bool) -> bool {
         (0..LIVENESS_ELECTIONS_MAX * 2).any(|_| {
             self.submit(at);
             self.run_for(self.plan.answer / 2);
@@ -71,7 +79,7 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// Whether a member applies more commands than `count`, by a margin.
-    fn passes(&mut self, at: NodeId, count: Option<u64>) -> bool {
+    pub(super) fn passes(&mut self, at: NodeId, count: Option<u64>) -> bool {
         self.write_until(at, |world| world.stands_behind(at) > count.map(|count| count + 3))
     }
 

@@ -22,6 +22,7 @@ mod lab;
 mod lies;
 mod lives;
 mod manual;
+mod memory_copies;
 mod nemesis;
 mod node;
 mod operator;
@@ -30,7 +31,10 @@ mod phases;
 mod quorums;
 mod read_errors;
 mod releases;
+mod replaced_founder;
 mod requests;
+mod revert_trials;
+mod reverts;
 mod sending;
 
 mod showing;
@@ -39,6 +43,7 @@ mod space_trials;
 mod stills;
 mod storage;
 mod trials;
+mod volume_snapshots;
 mod watchers;
 mod words;
 
@@ -145,6 +150,8 @@ pub struct Counts {
     pub revoked: u64,
     /// Replicas of the core that report at the end that they cannot follow the others.
     pub estranged: u64,
+    /// Members that reported the loss of the writes after the newest copy.
+    pub accepted_losses: u64,
 }
 
 /// A simulated cluster.
@@ -172,6 +179,8 @@ pub struct World<F: Family, S: Subject> {
     is_forked: bool,
     /// Whether restored members have another cluster ID than the rest.
     restore_changes_id: bool,
+    /// Set in runs that copy the memory of a process.
+    copier: Option<memory_copies::Copier<F, S>>,
     leaders: Leaders,
     rng: Rng,
     disk_rng: Rng,
@@ -267,6 +276,7 @@ impl<F: Family, S: Subject> World<F, S> {
             compares_histories: false,
             is_forked: false,
             restore_changes_id: false,
+            copier: memory_copies::Copier::for_run(config, seed, &plan),
             leaders: Leaders::default(),
             disk_rng: rng.fork(),
             byzantine_rng: rng.fork(),
@@ -363,6 +373,7 @@ impl<F: Family, S: Subject> World<F, S> {
             commands: 0,
             first_number: 0,
             mounted: node::Mounted::Own,
+            revert: None,
             is_restored: false,
             replaces_itself: false,
             flights_void: 0,

@@ -63,7 +63,19 @@ impl ArrivalPort {
         let hosts = identity.addresses.iter().map(|address| address.host.clone()).collect();
         let port = ArrivalPort::open(identity, listeners, Box::new(|_, _| None), hosts);
         tokio::time::sleep(LISTEN_BEFORE_FOUNDING).await;
-        let reports = port.callers().iter().map(|caller| caller.report(founder)).collect();
+        let mut reports = Vec::new();
+        for caller in port.callers() {
+            let report = caller.report(founder);
+            if report == PeerReport::HasRun {
+                tracing::error!(
+                    peer = %caller.greeting.from,
+                    addresses = ?caller.greeting.addresses,
+                    cluster_id = format!("{:x}", caller.cluster),
+                    "a cluster with data expects a member at this address; not creating a new cluster"
+                );
+            }
+            reports.push(report);
+        }
         port.close().await;
         reports
     }

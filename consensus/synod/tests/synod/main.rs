@@ -7,6 +7,7 @@ mod nodes;
 mod on_disk;
 mod operations;
 mod public_api;
+mod rivals;
 mod sim_bugs;
 mod sim_machine;
 mod sim_protocol;

@@ -113,7 +113,10 @@ const AIMS: &[Aim] = &[
     Aim {
         flags: "--faults growth,missed-restore --nodes 1 --seconds 5",
         conditions: &[NO_DETECTOR, SHORT_TIMEOUT],
-        mutants: &[("node", "restore-ignores-old-members forgets-exclusion excludes-for-ever")],
+        mutants: &[
+            ("node", "restore-ignores-old-members forgets-exclusion excludes-for-ever"),
+            ("node", "founds-beside-restored-cluster reports-only-known-rivals"),
+        ],
     },
     Aim {
         flags: "--faults kill --nodes 3 --seconds 1 --option lease_reads=off",
@@ -271,6 +274,11 @@ const AIMS: &[Aim] = &[
         mutants: &[("node", "trusts-closed-connections")],
     },
     Aim {
+        flags: "--faults revert --nodes 3 --seconds 1",
+        conditions: &[NO_DETECTOR],
+        mutants: &[("node", "replies-by-number-alone ignores-exchange-counts ignores-forgotten-promises")],
+    },
+    Aim {
         flags: "--faults rollback --nodes 3 --seconds 5",
         conditions: &[NO_DETECTOR, SHORT_TIMEOUT],
         mutants: &[("node", "merges-histories rolled-back-votes reuses-command-numbers")],
@@ -304,6 +312,11 @@ const AIMS: &[Aim] = &[
         flags: "--faults stuck-disk --nodes 3 --seconds 10",
         conditions: &[SOME_FAULTS, NO_DETECTOR, SMALL_QUEUE, BUSY],
         mutants: &[("replica", "queues-for-the-disk")],
+    },
+    Aim {
+        flags: "--faults volume-snapshots --nodes 3 --seconds 1",
+        conditions: &[NO_DETECTOR],
+        mutants: &[("replica", "repair-waits-for-lost-writes repair-keeps-own-copy")],
     },
     Aim {
         flags: "--faults zeroed-end --nodes 3 --seconds 3",

@@ -1,0 +1,126 @@
+//! A trial in which the only founder of a restored cluster is replaced, and then starts with its old flags.
+//!
+//! The operator removes the founder, and adds a new member at its address. But the process there still lists only itself,
+//! and its directory is empty or was restored as a cluster of one. The restore has changed the cluster ID and the
+//! replacement the member ID, so the peers that dial it have no ID in common with it. Two properties must hold:
+//!
+//! - An empty founder that hears these peers creates no cluster.
+//! - A founder that has started nevertheless reports the conflict when they dial it, or stops.
+//!
+//! The earlier restore is modelled by its one effect on the handshake, which is another cluster ID. Simulated connections
+//! lead to a member and not to an address, so the trial itself delivers the calls.
+
+use synod_core::NodeId;
+use synod_node::{Arrival, Caller, Edit, Guard, LoneFounder, MEMBERS_MAX, MemberChange, MemberRequest, Past};
+
+use super::node::Joined;
+use super::{CLUSTER, World};
+use crate::family::Family;
+use crate::faults::FaultKind;
+use crate::subject::Subject;
+
+const FOUNDER: NodeId = NodeId(1);
+
+impl<F: Family, S: Subject> World<F, S> {
+    /// Runs the trial, if the founder is one of these voters and can be replaced.
+    pub(super) fn restart_replaced_founder(&mut self, voters: &[NodeId]) {
+        if !self.has_requests() || !voters.contains(&FOUNDER) {
+            return;
+        }
+        let peers: Vec<NodeId> = voters.iter().copied().filter(|id| *id != FOUNDER).collect();
+        let Some(successor) = self.replace_founder(&peers) else { return };
+        let Some(caller) = self.call_for(peers[0], successor) else { return };
+
+        let is_restored = self.rng.chance(0.5);
+        if is_restored {
+            self.begin_fork(
+                FOUNDER,
+                FaultKind::MissedRestore,
+                "was replaced, and is restored as a cluster of one",
+            );
+        } else {
+            self.begin_fork(
+                FOUNDER,
+                FaultKind::MissedRestore,
+                "was replaced, and starts empty with its old flags",
+            );
+            self.expect_no_founding(&caller);
+        }
+
+        // The first calls may be lost, and a restored directory starts without listening for them.
+        let empty = self.empty_volume();
+        self.swap_volume(FOUNDER, empty);
+        self.node(FOUNDER).is_restored = is_restored;
+        self.bring_up(FOUNDER);
+        if self.passes(FOUNDER, Some(0)) {
+            self.expect_report(&caller);
+        }
+    }
+
+    /// Removes the founder, and adds a learner at its address that never starts. Returns that learner once the first of
+    /// the peers dials it.
+    fn replace_founder(&mut self, peers: &[NodeId]) -> Option<NodeId> {
+        self.take_down(FOUNDER);
+        let is_removed = self.write_until(peers[0], |world| {
+            world.request_edit(Edit::Remove(FOUNDER));
+            peers.iter().all(|peer| !world.wants(*peer, FOUNDER))
+        });
+        if !is_removed {
+            return None;
+        }
+
+        let successor = NodeId(self.nodes.len() as u64 + 1);
+        self.add_machine(successor, Joined::Applied);
+        self.node(successor).address = self.node(FOUNDER).address;
+        self.node(successor).held_down = true;
+        let peer_urls = self.node(successor).urls();
+        let is_dialled = self.write_until(peers[0], |world| {
+            world.request_edit(Edit::Add { id: successor, peer_urls: peer_urls.clone(), is_learner: true });
+            world.wants(peers[0], successor)
+        });
+        is_dialled.then_some(successor)
+    }
+
+    fn request_edit(&mut self, edit: Edit) {
+        let change = MemberChange { edit, guard: Guard::None, learners_max: MEMBERS_MAX, is_repeat: false };
+        self.ask_leaders(&MemberRequest::Change(change));
+    }
+
+    /// The call of a peer for the successor. `None` if the peer's history has no identity, as under an older release.
+    fn call_for(&mut self, peer: NodeId, successor: NodeId) -> Option<Caller> {
+        let greeting = self.greeting(peer, successor);
+        let has_history = greeting.credentials?.has_history;
+        has_history.then_some(Caller { cluster: !CLUSTER, to: successor, greeting })
+    }
+
+    fn expect_no_founding(&mut self, caller: &Caller) {
+        let founder = LoneFounder { id: FOUNDER, cluster: CLUSTER, founders_digest: 0, name: 0 };
+        if Arrival::choose(Past::MustCreate, &[caller.report(founder)]) != Arrival::Refuse {
+            let peer = caller.greeting.from;
+            self.broken((
+                "one history",
+                format!("{FOUNDER:?} founds a second cluster while {peer:?} dials it"),
+            ));
+        }
+    }
+
+    fn expect_report(&mut self, caller: &Caller) {
+        // An older release compares no histories.
+        if self.greeting(FOUNDER, FOUNDER).credentials.is_none() {
+            return;
+        }
+        let peer = caller.greeting.from;
+        let mut is_reported = false;
+        self.with(FOUNDER, |member, now| {
+            // The caller is refused either way.
+            _ = member.greeted_by_other_cluster(now, caller);
+            is_reported = member.has_reported_conflict(peer);
+        });
+        if !is_reported && self.stopped(FOUNDER).is_none() {
+            self.broken((
+                "a member with other data is reported or stops",
+                format!("{FOUNDER:?} serves other data at the address that {peer:?} dials, and is silent"),
+            ));
+        }
+    }
+}
