@@ -21,6 +21,7 @@ mod bucket;
 mod catalog;
 mod chain;
 mod client;
+mod directory;
 mod envelope;
 mod error;
 #[doc(hidden)]
@@ -47,6 +48,7 @@ pub use branches::Branch;
 pub use bucket::Bucket;
 pub use catalog::{Catalog, Range};
 pub use client::Client;
+pub use directory::DirectoryName;
 pub use error::Error;
 pub use health::{Health, STANDBY};
 pub use journal::{JOURNAL_BYTES_MAX, Journal};

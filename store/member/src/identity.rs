@@ -79,6 +79,11 @@ impl Membership {
         all
     }
 
+    /// Whether this member's data directory was created from a snapshot.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.began_with != 0
+    }
+
     /// This identity with command numbers beyond those of runs that it does not know of.
     pub(crate) fn after_unknown_runs(self) -> Membership {
         Membership {

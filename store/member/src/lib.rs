@@ -11,6 +11,7 @@
 //! | `member`, `listeners` | start and shutdown; the ports |
 //! | `layout`, `identity_file`, `identity`, `open` | the data directory, whose it is, and what a replica starts with |
 //! | `replace` | joining without data, and scaling |
+//! | `second_cluster` | a second cluster that no peer's call reveals |
 //! | `pacing` | when watchers are woken |
 //! | `node` | the store as a service of [`synod::engine`], which has the event loop, the disk threads and the peers |
 //! | [`recover`], [`restore`] | recovery of a lost cluster's data, and a new cluster from a snapshot |
@@ -40,6 +41,7 @@ mod remedy;
 mod replace;
 pub mod restore;
 mod salvage;
+mod second_cluster;
 mod take_over;
 
 pub use error::{DataDirError, MemberError};

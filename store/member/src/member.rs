@@ -42,6 +42,8 @@ use crate::node::{Handle, corruption, housekeeping, joining, scrub, value_repair
 use crate::open::{OpenedStorage, distrust_state, open, options_of};
 use crate::protocol::{self, Job, Served};
 use crate::replace::{self, join_handler::JoinHandler};
+use crate::second_cluster::earlier_backup;
+use crate::second_cluster::listed_peers::{self, ListedPeers};
 
 use crate::{recover, remedy, take_over};
 
@@ -258,6 +260,11 @@ async fn serve<P: Served>(
             _ = stopped.wait_for(|stop| *stop) => return Ok(()),
         },
     };
+    let backup_check = tokio::select! {
+        pending = earlier_backup::check(settings, &membership, &security) => pending?,
+        _ = stopped.wait_for(|stop| *stop) => return Ok(()),
+    };
+    listed_peers::warn_if_restored_alone(settings, &membership);
     recover::check_forced::<P>(settings, &membership).await?;
     let decoding = Decoding::default();
     let OpenedStorage { membership, directory, files } = open::<P>(settings, membership, &decoding)?;
@@ -379,6 +386,10 @@ async fn serve<P: Served>(
     ));
     tasks.spawn(value_repair::run(node.clone(), P::REPAIR.map(|_| inbox)));
     tasks.spawn(corruption::watch(node.clone(), settings.upkeep.corruption, security.clone()));
+    tasks.spawn(ListedPeers::new(settings, &security).watch(node.clone()));
+    if let Some(pending) = backup_check {
+        tasks.spawn(pending.finish(node.clone()));
+    }
 
     let told = async { drop(stopped.wait_for(|stop| *stop).await) };
     tokio::select! {

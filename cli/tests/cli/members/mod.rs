@@ -5,10 +5,13 @@ mod absences;
 mod accidents;
 mod failover;
 mod leadership;
+mod outages;
 mod pressure;
 mod repair;
 mod replacement;
 mod salvage;
+mod second_cluster;
+mod volumes;
 
 use std::{fs, thread};
 

@@ -100,7 +100,7 @@ fn a_revision_is_restored_after_leader_changes() {
     assert_eq!(client.call("/v3/auth/user/list", &json!({})).expect("users")["users"], json!(["alice"]));
 }
 
-/// A cluster that is created again with the same flags neither overwrites nor expires its predecessor's backup.
+/// A cluster that is forced to start empty under the same ID neither overwrites nor expires its predecessor's backup.
 #[test]
 fn clusters_with_the_same_id_stay_apart() {
     let (_directory, url, file) = places();
@@ -110,6 +110,7 @@ fn clusters_with_the_same_id_stay_apart() {
     assert!(cluster.members[0].terminate().success());
     let first = list(&url)[0].clone();
     fs::remove_dir_all(&cluster.members[0].data).expect("wiped");
+    cluster.members[0].add_flags(["--force-new-cluster"]);
     cluster.members[0].start_with("--backup-retention=1s");
     put_and_await(&cluster, 0);
     until("the first base expires", || list(&url)[1]["ranges"][0]["fromRevision"] == 2);

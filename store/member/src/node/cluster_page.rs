@@ -50,9 +50,18 @@ pub(crate) struct Page {
     pub(crate) leads: Option<bool>,
     /// Whether it has not applied its own log yet, and so may know more than it says.
     pub(crate) is_replaying: bool,
+    /// Whether that member's data directory was created from a snapshot. Older releases do not say.
+    pub(crate) is_restored: bool,
+    /// The identity of that member's history. `None` before the first leader, and from older releases.
+    pub(crate) history: Option<u64>,
 }
 
 impl Page {
+    /// Whether the cluster has data, and is not just waiting for its first quorum.
+    pub(crate) fn has_data(&self) -> bool {
+        self.is_restored || self.history.is_some() || self.members.iter().any(|member| member.started)
+    }
+
     /// The identity of the member `id` of this cluster, for a new data directory.
     pub(crate) fn membership(&self, settings: &Settings, id: NodeId) -> Membership {
         let founders = self.founders.iter().map(|it| (it.id, it.name.clone(), it.urls.clone())).collect();
@@ -86,6 +95,11 @@ impl Page {
 pub(super) async fn members_at(address: &Address, security: &PeerSecurity) -> Option<(u64, Vec<NodeId>)> {
     let page = ask(address, security).await.ok()?;
     Some((page.cluster, page.members.iter().map(|member| member.id).collect()))
+}
+
+/// The description of the cluster by the member at this address, if one answers there.
+pub(crate) async fn page_at(address: &Address, security: &PeerSecurity) -> Option<Page> {
+    ask(address, security).await.ok()
 }
 
 /// The first of these addresses with a running member of this cluster.
@@ -159,6 +173,8 @@ pub(crate) fn parse(body: &str) -> Option<Page> {
         members: list(&value["members"])?,
         leads: value["leads"].as_bool(),
         is_replaying: value["replaying"] == true,
+        is_restored: value["restored"] == true,
+        history: hex(&value["history"]),
     })
 }
 

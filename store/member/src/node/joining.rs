@@ -26,6 +26,11 @@ use crate::remedy;
 
 const ROUNDS: usize = 5;
 
+/// The advice for a founder that a running cluster expects.
+const AFTER_ADDITION: &str = "If it has been added again already, start it with --initial-cluster-state=existing and the \
+    --initial-cluster that `member add` has printed. To create a new cluster on purpose, stop the old members first, or use \
+    other peer URLs";
+
 /// This member's identity, from its directory, or else from the flags and the cluster.
 ///
 /// # Errors
@@ -97,14 +102,15 @@ pub(crate) async fn listen_if_only_founder(
     };
     let name = name_digest(&founding.cluster.token, &settings.name);
     let lone = LoneFounder { id: founder.member, cluster: founder.cluster, founders_digest: 0, name };
-    may_found(settings, founder.member, &ArrivalPort::listen(identity, listeners, lone).await)
+    let reports = ArrivalPort::listen(identity, listeners, lone).await;
+    if may_found(&reports) {
+        return Ok(());
+    }
+    Err(MemberError::Join(format!("{}. {AFTER_ADDITION}", lost(settings, founder.member))))
 }
 
-fn may_found(settings: &Settings, id: NodeId, reports: &[PeerReport]) -> Result<(), MemberError> {
-    match Arrival::choose(Past::MustCreate, reports) {
-        Arrival::Refuse => Err(lost(settings, id)),
-        _ => Ok(()),
-    }
+fn may_found(reports: &[PeerReport]) -> bool {
+    Arrival::choose(Past::MustCreate, reports) != Arrival::Refuse
 }
 
 /// The error for a member that lost its data.
@@ -133,22 +139,62 @@ async fn forbid_amnesia(
         });
     }
     while let Some(answer) = asking.join_next().await {
-        let page = match answer {
-            Ok((_, Ok(page))) => page,
+        let (address, page) = match answer {
+            Ok((address, Ok(page))) => (address, page),
             Ok((address, Err(PageError::Etcd(version)))) => {
                 tracing::warn!("{}", runs_etcd(&address, &version));
                 continue;
             }
             _ => continue,
         };
-        let me = |described: &&ListedMember| described.id == membership.member;
-        if page.cluster == membership.cluster {
-            // An initial member that is not listed has been removed.
-            let listed = page.members.iter().find(me).ok_or(MemberError::Removed)?;
-            may_found(settings, membership.member, &[page.report_on(Some(listed))])?;
+        if page.cluster != membership.cluster {
+            check_other_cluster(settings, membership, &address, &page)?;
+            continue;
+        }
+        // An initial member that is not listed has been removed.
+        let listed = page.members.iter().find(|member| member.id == membership.member);
+        let listed = listed.ok_or(MemberError::Removed)?;
+        if !may_found(&[page.report_on(Some(listed))]) {
+            return Err(lost(settings, membership.member));
         }
     }
     Ok(())
+}
+
+/// Judges a cluster with another ID that answers at the address of another founder.
+///
+/// A restore changes the ID, and so does a list that has grown. Empty founders would then create a second cluster beside it.
+fn check_other_cluster(
+    settings: &Settings,
+    membership: &Membership,
+    address: &Address,
+    page: &Page,
+) -> Result<(), MemberError> {
+    let own_urls = membership.own_addresses(&[]);
+    let is_here = |member: &&ListedMember| member.urls.iter().any(|url| own_urls.contains(url));
+    let listed = page.members.iter().find(is_here);
+    let report = page.report_on(listed);
+    if let Some(member) = listed
+        && report == PeerReport::HasRun
+    {
+        return Err(lost(settings, member.id));
+    }
+    // A cluster that was not restored, and awaits this member as a founder, only has other flags: both sides log that.
+    if !page.is_restored && report != PeerReport::AwaitsAdded {
+        return Ok(());
+    }
+    let advice = if listed.is_some() {
+        "That cluster lists this member: start it with --initial-cluster-state=existing"
+    } else {
+        "That cluster was restored without this member: add it (etcdctl member add), and start it with the flags that the \
+         command prints"
+    };
+    Err(MemberError::Join(format!(
+        "{} is empty, and the member at {address} already belongs to cluster {:x}, so this member does not create a second \
+         cluster. {advice}. To create a new cluster on purpose, stop the old members first",
+        settings.data_dir.display(),
+        page.cluster
+    )))
 }
 
 async fn join(

@@ -1,7 +1,9 @@
-//! The HTTP pages of the peer port.
+//! The HTTP pages of the peer port, and the member's history, which they show.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Once};
 
+use synod_core::Managed as _;
 use synod_front::backend::{Backend, MemberInfo};
 use synod_front::service::ETCD_VERSION;
 use synod_kv::op::MemberAttributes;
@@ -45,12 +47,23 @@ impl Handle {
         Some(Box::pin(std::future::ready(body)))
     }
 
+    /// The identity of this member's history, once it has one.
+    pub(crate) fn history(&self) -> Option<u64> {
+        Some(self.0.store.read().lineage()?.head()?.identity)
+    }
+
+    /// Raises the alert for a second cluster that was found outside the node.
+    pub(crate) fn count_history_conflict(&self) {
+        self.engine().counters().history_conflicts.fetch_add(1, Relaxed);
+    }
+
     fn version_json(&self) -> String {
         let minor = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(minor, _)| minor);
         format!("{{\"etcdserver\":\"{ETCD_VERSION}\",\"etcdcluster\":\"{minor}.0\"}}")
     }
 
     fn cluster_json(&self, join_handler: &JoinHandler) -> String {
+        let history = self.history();
         let mut members = self.members();
         let store = self.0.store.read();
         members.extend(self.engine().joining().iter().map(|id| self.0.describe(&store, *id, false)));
@@ -75,6 +88,8 @@ impl Handle {
             "members": members,
             "leads": self.engine().status().coordinator == Some(self.0.identity.member),
             "replaying": join_handler.is_replaying(self),
+            "restored": join_handler.is_restored(),
+            "history": history.map(|identity| format!("{identity:x}")),
         });
         page.to_string() + "\n"
     }

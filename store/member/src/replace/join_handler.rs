@@ -50,6 +50,10 @@ impl JoinHandler {
         self.membership.was_known && !node.engine().signals().borrow().is_open
     }
 
+    pub(crate) fn is_restored(&self) -> bool {
+        self.membership.is_restored()
+    }
+
     /// The body of the response to a request with this query.
     pub(crate) async fn answer(self: Arc<Self>, node: Handle, query: String) -> String {
         remote::write_reply(self.decide(&node, &query).await)

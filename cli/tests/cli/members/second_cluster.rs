@@ -1,0 +1,307 @@
+//! A member that would serve other data beside its cluster refuses to start, or raises the alert.
+
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::json;
+
+use super::{call, holds, id_of, put, url};
+use crate::common::{Client, Cluster, Member, TIMING, eventually, synod, until};
+
+const CONFLICTS: &str = "synod_history_conflicts_total";
+const HOLDS_A_BACKUP: &str = "--backup-url holds a backup of this cluster";
+
+fn wipe(member: &Member) {
+    member.kill();
+    fs::remove_dir_all(&member.data).expect("the data directory is removed");
+}
+
+fn save(cluster: &Cluster) -> String {
+    let file = cluster.directory().join("backup.db").display().to_string();
+    let (is_saved, said) = synod(&["--endpoints", &cluster.members[0].endpoint(), "snapshot", "save", &file]);
+    assert!(is_saved, "{said}");
+    file
+}
+
+fn restore(member: &Member, file: &str, flags: &[String]) {
+    wipe(member);
+    let data_dir = format!("--data-dir={}", member.data.display());
+    let mut words = vec!["snapshot", "restore", file, &data_dir];
+    words.extend(flags.iter().map(String::as_str));
+    let (is_restored, said) = synod(&words);
+    assert!(is_restored, "{said}");
+}
+
+/// Runs a member that must not start, and returns its output.
+fn refusal(member: &Member) -> String {
+    let (status, said) = member.run_to_the_end("--log-level=error");
+    assert!(!status.success(), "{said}");
+    said
+}
+
+fn await_alert(member: &Member) {
+    until("a conflict is counted", || member.metric(CONFLICTS).is_some_and(|count| count > 0));
+}
+
+/// The commands that a member's log gives in backticks, without the program's name.
+fn advised_commands(member: &Member, prefix: &str) -> Vec<Vec<String>> {
+    let log = member.log();
+    let line = log.lines().find(|line| line.contains("the restored data lists only this one"));
+    let quoted = line.expect("the member says what to do").split('`');
+    let commands = quoted.filter(|text| text.starts_with(prefix));
+    commands.map(|command| command.split(' ').skip(1).map(str::to_owned).collect()).collect()
+}
+
+/// A restored cluster of two, which has removed its founder and added a new member at that address. The founder is
+/// stopped, its directory is empty, and its flags still list only itself.
+fn restored_cluster_with_replaced_founder() -> Cluster {
+    let mut cluster = Cluster::start(1, &[TIMING[0], TIMING[1], "--auto-promote"]);
+    put(&cluster, 0, "before");
+    let file = save(&cluster);
+    restore(&cluster.members[0], &file, &cluster.members[0].flags());
+    cluster.revive(0);
+    for _ in 0..2 {
+        let new = cluster.prepare_member();
+        call(&cluster, 0, "add", &json!({ "peerURLs": [url(&cluster, new)], "isLearner": true }))
+            .expect("added");
+        cluster.members[new].start();
+        put(&cluster, new, "before");
+    }
+    let founder = id_of(&cluster, 1, 0);
+    wipe(&cluster.members[0]);
+    if let Err(why) = call(&cluster, 1, "remove", &json!({ "ID": founder })) {
+        // The first response may be lost with the leader.
+        assert!(why.contains("member not found"), "{why}");
+    }
+    call(&cluster, 1, "add", &json!({ "peerURLs": [url(&cluster, 0)], "isLearner": true })).expect("added");
+    cluster
+}
+
+/// The founder refuses while the others dial it, and joins with the flags that its error names.
+#[test]
+fn a_replaced_founder_does_not_found_beside_its_restored_cluster() {
+    let cluster = restored_cluster_with_replaced_founder();
+    let founder = &cluster.members[0];
+    // It listens only for a moment, and on a busy machine no peer may dial in time.
+    until("the founder refuses", || {
+        founder.start();
+        let has_refused = eventually("it refuses or serves", || match founder.take_exit() {
+            Some(_) => Some(true),
+            None => founder.is_healthy().then_some(false),
+        });
+        if !has_refused {
+            wipe(founder);
+        }
+        has_refused
+    });
+    founder.await_log("If it has been added again already");
+
+    let entries: Vec<_> =
+        cluster.members.iter().map(|member| format!("{}={}", member.name, member.peer_url)).collect();
+    founder.add_flags([format!("--initial-cluster={}", entries.join(","))]);
+    founder.start_with("--initial-cluster-state=existing");
+    holds(&cluster, 0, "before");
+}
+
+/// If the others were down at its start, the founder raises the alert when they return. Nobody stops.
+#[test]
+fn a_replaced_founder_that_has_founded_raises_the_alert() {
+    let cluster = restored_cluster_with_replaced_founder();
+    cluster.kill_all();
+    cluster.members[0].start();
+    put(&cluster, 0, "stray");
+    cluster.start_all();
+    await_alert(&cluster.members[0]);
+    cluster.members[0].await_log("expects one of its members at this member's address");
+    put(&cluster, 1, "after");
+    put(&cluster, 0, "after");
+}
+
+/// Empty founders do not outvote the one member that was restored, whether its data lists them or not.
+#[test]
+fn empty_founders_do_not_found_beside_a_restored_member() {
+    let cluster = Cluster::start(3, &[]);
+    put(&cluster, 0, "before");
+    let file = save(&cluster);
+    let (restored, empty) = (&cluster.members[0], &cluster.members[1]);
+    cluster.members[1..].iter().for_each(wipe);
+
+    restore(restored, &file, &[]);
+    cluster.revive(0);
+    let said = refusal(empty);
+    assert!(said.contains("restored without this member"), "{said}");
+
+    restore(restored, &file, &restored.flags());
+    restored.start();
+    until("the restored member answers", || Client::at(restored.peer).page("/synod/cluster").is_ok());
+    let said = refusal(empty);
+    assert!(said.contains("start it with --initial-cluster-state=existing"), "{said}");
+}
+
+/// Members that were each restored alone raise the alert. The restore command in their logs makes one cluster of them.
+#[test]
+fn members_that_were_each_restored_alone_raise_the_alert() {
+    let cluster = Cluster::start(3, &[]);
+    put(&cluster, 0, "before");
+    let file = save(&cluster);
+    cluster.members.iter().for_each(|member| restore(member, &file, &[]));
+    cluster.start_all();
+    cluster.members.iter().for_each(await_alert);
+
+    cluster.members.iter().for_each(wipe);
+    for member in &cluster.members {
+        let commands = advised_commands(member, "synod snapshot restore");
+        let words = commands[0].iter().map(|word| if word == "FILE" { file.as_str() } else { word.as_str() });
+        let (is_restored, said) = synod(&words.collect::<Vec<_>>());
+        assert!(is_restored, "{said}");
+    }
+    cluster.start_all();
+    put(&cluster, 0, "after");
+    holds(&cluster, 2, "after");
+}
+
+/// One member that is restored alone on purpose serves without an alert, and grows by the commands in its log.
+#[test]
+fn a_member_that_is_restored_alone_on_purpose_serves_and_grows() {
+    let cluster = Cluster::start(2, &[]);
+    put(&cluster, 0, "before");
+    let file = save(&cluster);
+    let (restored, other) = (&cluster.members[0], &cluster.members[1]);
+    wipe(other);
+    restore(restored, &file, &[]);
+    restored.start();
+    put(&cluster, 0, "alone");
+
+    let (commands, endpoint) = (advised_commands(restored, "synod member"), restored.endpoint());
+    assert_eq!(commands.len(), 2, "an update and an addition: {commands:?}");
+    for command in &commands {
+        let mut words = vec!["--endpoints", &endpoint];
+        words.extend(command.iter().map(String::as_str));
+        let (is_done, said) = synod(&words);
+        assert!(is_done, "{said}");
+    }
+    other.start_with("--initial-cluster-state=existing");
+    holds(&cluster, 1, "alone");
+    assert_eq!(restored.metric(CONFLICTS), Some(0));
+}
+
+/// Members that were each forced to continue alone keep one history, and still raise the alert.
+#[test]
+fn members_that_were_each_forced_raise_the_alert() {
+    let cluster = Cluster::start(2, &[]);
+    put(&cluster, 0, "before");
+    cluster.kill_all();
+    for (number, member) in cluster.members.iter().enumerate() {
+        member.start_with("--force-new-cluster");
+        put(&cluster, number, "alone");
+        member.kill();
+        member.add_flags(["--force-new-cluster=false"]);
+    }
+    cluster.start_all();
+    cluster.members.iter().for_each(await_alert);
+}
+
+/// A directory for a backup.
+struct Bucket {
+    directory: tempfile::TempDir,
+}
+
+impl Bucket {
+    fn new() -> Bucket {
+        Bucket { directory: tempfile::tempdir().expect("a directory") }
+    }
+
+    fn path(&self) -> PathBuf {
+        self.directory.path().join("bucket")
+    }
+
+    fn url(&self) -> String {
+        format!("file://{}", self.path().display())
+    }
+
+    /// Writes a key, and waits until the backup has it.
+    fn put_and_await(&self, cluster: &Cluster, key: &str) {
+        let revision = eventually("a put", || cluster.members[0].client().put(key, "x").ok());
+        until("the backup has the write", || {
+            let uploaded =
+                cluster.members.iter().filter_map(|member| member.metric("synod_backup_revision")).max();
+            uploaded >= Some(revision.unsigned_abs())
+        });
+    }
+}
+
+/// A founder refuses beside its encrypted backup, also beside that of a restore. Both ways out in its error work.
+#[test]
+fn a_founder_refuses_beside_its_backup() {
+    let bucket = Bucket::new();
+    let key = bucket.directory.path().join("key");
+    fs::write(&key, "7e".repeat(32)).expect("a key");
+    let key_flag = format!("--backup-key-file={}", key.display());
+    let cluster = Cluster::start(1, &["--backup-url", &bucket.url(), &key_flag]);
+    let member = &cluster.members[0];
+    bucket.put_and_await(&cluster, "before");
+    wipe(member);
+    let said = refusal(member);
+    let restore_flag = format!("--restore-url={}", bucket.url());
+    assert!(said.contains(HOLDS_A_BACKUP) && said.contains(&restore_flag), "{said}");
+
+    // The restored cluster has another ID, and only its backup is at the second URL.
+    let second = Bucket::new();
+    member.add_flags([restore_flag, format!("--backup-url={}", second.url())]);
+    member.start();
+    holds(&cluster, 0, "before");
+    second.put_and_await(&cluster, "restored");
+    wipe(member);
+    member.add_flags(["--restore-url="]);
+    let said = refusal(member);
+    assert!(said.contains(HOLDS_A_BACKUP), "{said}");
+
+    member.start_with("--initial-cluster-token=another");
+    second.put_and_await(&cluster, "new");
+    assert_eq!(member.client().read("before").expect("a read"), None);
+}
+
+/// A founder joins the two that already upload. After the loss of all disks, the founders refuse, also with --auto-replace.
+#[test]
+fn a_late_founder_joins_but_empty_founders_refuse() {
+    let bucket = Bucket::new();
+    let cluster = Cluster::prepare(3, &["--backup-url", &bucket.url()]);
+    cluster.members[..2].iter().for_each(Member::start);
+    bucket.put_and_await(&cluster, "before");
+    cluster.members[2].start();
+    holds(&cluster, 2, "before");
+
+    cluster.members.iter().for_each(wipe);
+    let said = refusal(&cluster.members[0]);
+    assert!(said.contains(HOLDS_A_BACKUP), "{said}");
+
+    cluster.members.iter().for_each(|member| member.start_with("--auto-replace"));
+    // The first member that refuses leaves the others waiting for it.
+    until("a member refuses", || cluster.members.iter().any(|member| member.log().contains(HOLDS_A_BACKUP)));
+    assert!(cluster.members.iter().all(|member| !member.data.join("member/identity").exists()));
+}
+
+/// A founder starts while its bucket cannot be listed, and raises the alert when the earlier backup shows.
+#[test]
+fn a_backup_that_shows_late_raises_the_alert() {
+    let bucket = Bucket::new();
+    let cluster = Cluster::start(1, &["--backup-url", &bucket.url()]);
+    let member = &cluster.members[0];
+    bucket.put_and_await(&cluster, "before");
+    wipe(member);
+
+    // A link to itself cannot be listed, even by root.
+    let away = bucket.directory.path().join("away");
+    fs::rename(bucket.path(), &away).expect("moved");
+    std::os::unix::fs::symlink(bucket.path(), bucket.path()).expect("a link");
+    member.start();
+    put(&cluster, 0, "stray");
+    member.await_log("cannot check whether --backup-url holds an earlier backup");
+
+    // The link is replaced in one step, so that no listing finds the URL empty.
+    let link = bucket.directory.path().join("link");
+    std::os::unix::fs::symlink(&away, &link).expect("a link");
+    fs::rename(&link, bucket.path()).expect("replaced");
+    await_alert(member);
+    member.await_log("this cluster was created empty");
+}
