@@ -170,6 +170,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has started on an older copy of its data directory"
           runbook: docs/runbooks.md#synodmemberrolledback
+      - alert: SynodWritesRolledBack
+        expr: increase(synod_rollback_losses_total{job=~".*(synod|etcd).*"}[1h]) > 0 or (synod_rollback_losses_total{job=~".*(synod|etcd).*"} > 0 and time() - process_start_time_seconds < 3600)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} continues from the newest of several older copies; the later writes are lost"
+          runbook: docs/runbooks.md#synodwritesrolledback
       - alert: SynodFilesDamaged
         expr: synod_damaged{job=~".*(synod|etcd).*"} > 0
         for: 5m

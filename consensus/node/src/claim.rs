@@ -1,7 +1,10 @@
 //! What members tell each other so that they can [compare their histories](crate::history).
 
-use synod_core::{Head, wire_enum, wire_struct};
+use bytes::BytesMut;
+use synod_core::wire::Reader;
+use synod_core::{Head, Wire, WireError, wire_enum, wire_struct};
 
+use crate::ExchangeCounts;
 use crate::runs::{Promise, RunId, Witnessed};
 
 /// What a process says of itself when it connects.
@@ -23,6 +26,8 @@ pub struct Credentials {
     pub expected_name: u64,
     /// Whether it is connected to a majority of its voters.
     pub has_quorum: bool,
+    /// Its exchanges with the receiver; `None` if its release does not count them.
+    pub exchanges: Option<ExchangeCounts>,
 }
 
 /// Identifies a member across restores and replacements, which change its ID. Zero without a name.
@@ -54,6 +59,35 @@ pub struct Claim {
     pub(crate) witnessed: Option<Witnessed>,
     /// Whether its state shows that the receiver has run.
     pub(crate) has_started: bool,
+    /// Only for a receiver whose credentials had exchange counts. Other releases cannot decode a longer claim.
+    pub(crate) revert_check: LastField<RevertCheck>,
+}
+
+/// The part of a claim that shows whether one of the two machines was reverted with its memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RevertCheck {
+    pub(crate) exchanges: ExchangeCounts,
+    /// The sequence number of the receiver's claim that the verdict is about; zero if there is none.
+    pub(crate) judged_sequence: u64,
+}
+
+/// An optional field at the very end of a message, which takes no bytes if it is absent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LastField<T>(pub(crate) Option<T>);
+
+impl<T: Wire> Wire for LastField<T> {
+    fn encode(&self, out: &mut BytesMut) {
+        if let Some(value) = &self.0 {
+            value.encode(out);
+        }
+    }
+
+    fn decode(from: &mut Reader) -> Result<Self, WireError> {
+        if from.remaining() == 0 {
+            return Ok(LastField(None));
+        }
+        Ok(LastField(Some(T::decode(from)?)))
+    }
 }
 
 /// What a member concludes from a peer's claim. The lower of two members' verdicts holds between them.
@@ -77,7 +111,8 @@ wire_struct!(Credentials {
     founders_digest,
     expected_directory,
     expected_name,
-    has_quorum
+    has_quorum,
+    exchanges
 });
 wire_struct!(Claim {
     run,
@@ -90,8 +125,10 @@ wire_struct!(Claim {
     verdict,
     is_waiting,
     witnessed,
-    has_started
+    has_started,
+    revert_check
 });
+wire_struct!(RevertCheck { exchanges, judged_sequence });
 wire_enum!(Verdict { 0 Conflict, 1 Pending, 2 SameHistory, 3 Accepted });
 
 /// One line for traces.

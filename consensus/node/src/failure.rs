@@ -19,9 +19,14 @@ pub enum Stop {
     Excluded(Exclusion),
     /// This peer is connected to another process of the same member.
     #[error(
-        "another process runs as this member, and member {0} is connected to it: this data directory is a copy. To add a member, give it a new ID and an empty data directory"
+        "another process runs as this member, and member {0} is connected to it: this data directory or machine is a copy. To add a member, give it a new ID and an empty data directory"
     )]
     Duplicate(NodeId),
+    /// Its machine was reverted or cloned together with its memory.
+    #[error(
+        "this machine was reverted or cloned together with its memory, so this member has forgotten what it has told its peers. Start it again, and it is repaired from them. If the machine is a clone, leave the member stopped"
+    )]
+    Reverted,
     /// Its repair waits for a peer that is gone, and the others can replace it; with the obstacle.
     #[error("the repair stays blocked: {0}")]
     RepairBlocked(String),

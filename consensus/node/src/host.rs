@@ -91,6 +91,8 @@ pub enum Report<'a> {
     HistoryConflict,
     /// This member's data directory is an older copy.
     RolledBack,
+    /// A majority was rolled back, and this member continues from the newest copy.
+    LossAccepted,
     /// The cluster knows this member's name and URLs.
     Published,
 }

@@ -20,6 +20,7 @@
 //! | `routes` | which of a peer's several addresses to use |
 //! | `roster`, `peers`, `rejection`, `gate` | addresses, admission, feature levels, removed members |
 //! | `start`, `runs`, `run_files`, `history`, `claim` | wiped, copied and restored data directories |
+//! | `exchanges`, `command_numbers` | machines that are reverted or cloned with their memory |
 //! | `changes`, `checks` | membership changes |
 //! | `arrival`, `succession`, `scaling`, `vacancy` | replacing members that lost their data, promoting learners, scaling |
 //! | `leases`, `handover`, `sessions`, `publishing` | one task each |
@@ -34,7 +35,9 @@ mod beat;
 mod changes;
 mod checks;
 mod claim;
+mod command_numbers;
 mod detector;
+mod exchanges;
 mod failure;
 mod gate;
 mod handover;
@@ -72,6 +75,7 @@ pub use arrival::{Arrival, Caller, Listing, LoneFounder, Past, PeerReport};
 pub use beat::Beat;
 pub use checks::MEMBERS_MAX;
 pub use claim::{Claim, Credentials, name_digest};
+pub use exchanges::ExchangeCounts;
 pub use failure::{Cause, Exclusion, Failure, Stop};
 pub use host::{Application, Callers, DiskEvent, Host, Report};
 pub use message::{Applicant, Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest};

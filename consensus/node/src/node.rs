@@ -10,6 +10,7 @@ use synod_core::{
 use synod_replica::{Halt, Opening, Replica, World};
 
 use crate::changes::Changes;
+use crate::command_numbers::CommandNumbers;
 use crate::gate::GatedCommands;
 use crate::handover::Handover;
 use crate::history::HistoryGuard;
@@ -51,7 +52,6 @@ pub struct Node<P: Described, M: Application, H: Host<P, M>> {
     /// Reads that share the next barrier.
     pub(crate) readers: Vec<Reader<H::Waiter>>,
     pub(crate) gated: GatedCommands<H::Writer>,
-    pub(crate) last_number: u64,
     /// The earliest times for the next retry and the next tombstone.
     pub(crate) retry_at: Time,
 
@@ -94,7 +94,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let waiters = Waiters::new(&settings, config.seed >> 1);
         let mut node = Node {
             replica,
-            outside: Outside::new(host, waiters),
+            outside: Outside::new(host, waiters, CommandNumbers::after(settings.first_number)),
             roster: Roster::new(config.id, config.members, peers, &settings, P::CHANGES_MEMBERS),
             seen: StatusTracker::default(),
             history,
@@ -111,7 +111,6 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             reaching: Vec::new(),
             readers: Vec::new(),
             gated: GatedCommands::default(),
-            last_number: settings.first_number,
             retry_at: Time::ZERO,
 
             bury_at: Time::ZERO,
@@ -235,6 +234,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             self.replica.read(barrier);
         }
         self.replica.flush(now, &mut self.outside)?;
+        if std::mem::take(&mut self.outside.has_forgotten_command) {
+            self.on_forgotten_command();
+            self.history_stop()?;
+        }
         let budget = self.settings.background_budget;
         self.has_background_work = self.with_state(|state| state.background_work(now, budget));
         self.watch_space(now);
@@ -369,14 +372,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// An ID for a command, unique across restarts.
     fn next_id(&mut self) -> CommandId {
-        self.last_number += 1;
-        CommandId { origin: self.id(), number: self.last_number }
+        CommandId { origin: self.id(), number: self.outside.numbers.take_next() }
     }
 
     pub(crate) fn submit(&mut self, command: Command) {
         let id = command.id;
         assert!(
-            id.origin == self.id() && id.number > self.settings.first_number && id.number <= self.last_number,
+            id.origin == self.id() && self.outside.numbers.is_taken(id.number),
             "a member proposes only commands of its present run: {id:?}"
         );
         self.outside.host.report(Report::Proposed(&command));

@@ -42,6 +42,11 @@ impl<T> NumberedSlots<T> {
         value
     }
 
+    /// The lowest number that has a value.
+    pub(crate) fn lowest(&self) -> Option<u64> {
+        if self.slots.is_empty() { None } else { Some(self.first) }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }

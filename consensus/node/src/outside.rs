@@ -1,8 +1,10 @@
 //! The effects of the replica: those for disk and network go to the host, and the others to the waiting clients.
 
-use synod_core::{CommandId, Index, Machine, Members, Protocol, ReadId, Refusal};
+use synod_core::{Command, CommandId, Index, Machine, Members, Protocol, ReadId, Refusal};
 use synod_replica::{Io, World};
 
+use crate::command_numbers::CommandNumbers;
+use crate::mutants::Mutant;
 use crate::waiters::{WaitId, Waiters};
 use crate::{Callers, Failure, Host, Report};
 
@@ -10,6 +12,9 @@ use crate::{Callers, Failure, Host, Report};
 pub(crate) struct Outside<H: Callers> {
     pub(crate) host: H,
     pub(crate) waiters: Waiters<H>,
+    pub(crate) numbers: CommandNumbers,
+    /// Whether the log has a command of this run that the process does not remember.
+    pub(crate) has_forgotten_command: bool,
     /// Whether the configuration may have changed since the status was last read.
     pub(crate) has_new_members: bool,
     /// Why the protocol refused the last membership change or leadership transfer.
@@ -19,8 +24,25 @@ pub(crate) struct Outside<H: Callers> {
 }
 
 impl<H: Callers> Outside<H> {
-    pub(crate) fn new(host: H, waiters: Waiters<H>) -> Outside<H> {
-        Outside { host, waiters, has_new_members: false, declined: None, is_retry_due: false }
+    pub(crate) fn new(host: H, waiters: Waiters<H>, numbers: CommandNumbers) -> Outside<H> {
+        Outside {
+            host,
+            waiters,
+            numbers,
+            has_forgotten_command: false,
+            has_new_members: false,
+            declined: None,
+            is_retry_due: false,
+        }
+    }
+
+    /// Whether this process has proposed the command at a time that it does not remember, because its machine was
+    /// reverted or cloned.
+    fn is_forgotten(&self, command: &Command) -> bool {
+        if Mutant::RepliesByNumberAlone.is_on() {
+            return false;
+        }
+        self.numbers.is_upcoming(command.id.number) || self.waiters.awaits_other_command(command)
     }
 
     /// Fails a command that the replica's full queue did not take.
@@ -42,8 +64,15 @@ impl<P: Protocol, M: Machine, H: Host<P, M>> World<P, M> for Outside<H> {
         &mut self.host
     }
 
-    fn reply(&mut self, id: CommandId, reply: M::Reply) {
-        self.waiters.end_command(id.number, Ok(reply), &mut self.host);
+    fn reply(&mut self, command: &Command, reply: M::Reply) {
+        if !self.is_forgotten(command) {
+            return self.waiters.end_command(command.id.number, Ok(reply), &mut self.host);
+        }
+        // More forgotten commands may follow, and one may have the same number and payload as a waiting client's.
+        // So no waiting client can be told an outcome, and later clients need other numbers.
+        self.waiters.fail_commands(&Failure::LeaderChanged, &mut self.host);
+        self.numbers.skip_forgotten();
+        self.has_forgotten_command = true;
     }
 
     fn refuse(&mut self, id: CommandId, reason: Refusal) {

@@ -14,7 +14,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// # Errors
     /// The reason, for the peer.
     pub fn admit(&mut self, now: Time, greeting: Greeting) -> Result<(), Rejection> {
-        self.check_credentials(now, &greeting)?;
+        let checked = self.check_credentials(now, &greeting);
+        if checked == Err(Rejection::OtherFounders(greeting.from)) {
+            self.report_other_founders(&greeting);
+        }
+        checked?;
         self.check_rival(now, &greeting)?;
         let Greeting { from, credentials, .. } = greeting;
         let admitted = self.roster.admit(now, greeting, self.context());

@@ -31,6 +31,9 @@ pub enum Rejection {
     /// A restored cluster has replaced the peer's cluster. The peer stops when it learns that.
     #[error("member {0} belongs to a cluster that a restore has superseded")]
     Superseded(NodeId),
+    /// The peer's process has forgotten messages that it has sent. Only a release that knows this reason gets it.
+    #[error("the machine of member {0} seems to have been reverted or cloned together with its memory")]
+    Reverted(NodeId),
 }
 
 impl Rejection {
@@ -51,6 +54,7 @@ impl Rejection {
             Self::Superseded(NodeId(id)) => {
                 format!("member {id:x} belongs to a cluster that a restore has superseded")
             }
+            Self::Reverted(NodeId(id)) => format!("the process of member {id:x} was reverted or cloned"),
         }
     }
 
@@ -66,6 +70,7 @@ impl Rejection {
             Self::Duplicate(me),
             Self::OtherFounders(me),
             Self::Superseded(me),
+            Self::Reverted(me),
         ];
         candidates.into_iter().find(|candidate| candidate.wire_text().as_bytes() == text)
     }

@@ -61,7 +61,7 @@ pub enum LinkEvent {
     Gone,
     /// The peer refused it, because this member was removed.
     Removed,
-    /// The peer refused it, because another process is connected as this member.
+    /// The peer refused it, because another process is connected as this member, or has been.
     Duplicate,
     /// A restored cluster serves at the peer's address.
     Superseded,
@@ -73,7 +73,7 @@ impl LinkEvent {
     pub fn of_refusal(me: NodeId, wire_text: &[u8]) -> Option<LinkEvent> {
         match Rejection::from_wire_text(me, wire_text)? {
             Rejection::Removed(_) => Some(Self::Removed),
-            Rejection::Duplicate(_) => Some(Self::Duplicate),
+            Rejection::Duplicate(_) | Rejection::Reverted(_) => Some(Self::Duplicate),
             Rejection::Superseded(_) => Some(Self::Superseded),
             // The refused member only logs these reasons, and dials again.
             Rejection::Unknown(_) | Rejection::Older(_) | Rejection::OtherFounders(_) => None,

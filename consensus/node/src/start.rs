@@ -84,6 +84,9 @@ impl Run {
             if runs.usability == Usability::RolledBack {
                 runs.usability = Usability::Usable;
             }
+        } else if runs.usability == Usability::RolledBack {
+            // This run begins with a repair. Afterwards the peers must not find the same rollback again.
+            runs.forget_earlier(0);
         }
         let written = RunWrite::of_runs(&runs).apply(disk);
         written.map_err(|source| RunError::Io { path: disk.path("runs"), source })?;

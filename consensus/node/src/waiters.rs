@@ -145,6 +145,21 @@ impl<C: Callers> Waiters<C> {
         self.last_request
     }
 
+    /// Whether somebody waits for a command with the same number as this one, but with another payload.
+    pub(crate) fn awaits_other_command(&self, applied: &synod_core::Command) -> bool {
+        let Some(waiting) = self.commands.get(applied.id.number) else { return false };
+        // On the leader both share their memory, which saves comparing the bytes.
+        let is_shared = std::ptr::eq::<[u8]>(&*waiting.payload, &*applied.payload);
+        !is_shared && waiting.payload != applied.payload
+    }
+
+    /// Fails every wait for a command.
+    pub(crate) fn fail_commands(&mut self, failure: &Failure, callers: &mut C) {
+        while let Some(number) = self.commands.lowest() {
+            self.end_command(number, Err(failure.clone()), callers);
+        }
+    }
+
     pub(crate) fn end_command(&mut self, number: u64, outcome: Result<C::Reply, Failure>, callers: &mut C) {
         let Some(Command { writer, payload }) = self.commands.remove(number) else { return };
         match writer {

@@ -37,4 +37,8 @@ synod_core::thread_mutants! {
     DeafSenderKeepsTransfer,
     /// Notes a peer's snapshot as applied before the checkpoint that makes it the start of the log is durable.
     NotesSnapshotEarly,
+    /// After all volumes were put back, the older copies wait for ever for writes that no member has.
+    RepairWaitsForLostWrites,
+    /// After all volumes were put back, each older copy continues from its own log, and not from the newest copy.
+    RepairKeepsOwnCopy,
 }

@@ -3,8 +3,8 @@
 use bytes::{Bytes, BytesMut};
 use synod_core::wire::Reader;
 use synod_core::{
-    CommandId, Index, Lsn, Machine, Members, NodeId, Protocol, ReadId, ReadJob, Refusal, SnapshotRef, Wire,
-    WireError,
+    Command, CommandId, Index, Lsn, Machine, Members, NodeId, Protocol, ReadId, ReadJob, Refusal,
+    SnapshotRef, Wire, WireError,
 };
 
 use crate::repair::RepairMessage;
@@ -14,8 +14,8 @@ pub trait World<P: Protocol, M: Machine> {
     /// The disk and the network.
     fn io(&mut self) -> &mut impl Io<P, M>;
 
-    /// A command from a client of this replica was applied.
-    fn reply(&mut self, id: CommandId, reply: M::Reply);
+    /// A command that names this replica as its origin was applied.
+    fn reply(&mut self, command: &Command, reply: M::Reply);
 
     /// A command from a client of this replica was not decided, and never will be.
     fn refuse(&mut self, id: CommandId, reason: Refusal);

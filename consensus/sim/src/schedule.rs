@@ -31,7 +31,7 @@ pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
             matches!(kind, FaultKind::CrashPoint | FaultKind::Members | FaultKind::Transfer | FaultKind::Rot);
         let pace = plan.election * (1 + rng.below(16) as u32) / if often { 2 } else { 1 };
         let pace = match kind {
-            FaultKind::Rollback | FaultKind::LateMount => (pace / 4).min(plan.safety / 6),
+            FaultKind::Rollback | FaultKind::LateMount | FaultKind::Revert => (pace / 4).min(plan.safety / 6),
             FaultKind::Growth => plan.election,
             FaultKind::Decay | FaultKind::ReadError => pace.min(plan.safety / 4),
             FaultKind::Members | FaultKind::Transfer | FaultKind::OlderRelease => pace,
@@ -173,11 +173,12 @@ pub(crate) fn fault<O>(kind: FaultKind, rng: &mut Rng, plan: &Plan<O>) -> Option
         FaultKind::Growth => Some(Fault::Grow { voters: plan.grown_voters(), draw }),
         FaultKind::OlderRelease if rng.chance(0.4) => Some(Fault::NewCommand { draw }),
         FaultKind::OlderRelease => Some(Fault::Upgrade { target, may_roll_back: rng.chance(0.3), down }),
-        FaultKind::Rollback | FaultKind::LateMount | FaultKind::Clone => {
+        FaultKind::Rollback | FaultKind::LateMount | FaultKind::Clone | FaultKind::Revert => {
             Some(Fault::Accident { target, lasts, draw })
         }
         FaultKind::Bandwidth
         | FaultKind::MissedRestore
+        | FaultKind::VolumeSnapshots
         | FaultKind::MissingHint
         | FaultKind::Delay
         | FaultKind::Loss

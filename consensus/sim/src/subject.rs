@@ -28,7 +28,7 @@ pub type RecordOf<S> = Record<<S as Subject>::Ask, ReplyOf<S>>;
 /// A state machine under test. Each run has its own value.
 pub trait Subject: Sized + 'static {
     /// What all runs share.
-    type Config;
+    type Config: Clone;
     /// The state machine of a replica.
     type Machine: Auditable;
     /// A client's request.

@@ -92,7 +92,8 @@ impl Config {
     }
 
     /// Replaces a silent leader after this time, from 50 ms to 60 s; heartbeats come ten times as often. By default the
-    /// time adapts to the network, between 300 ms and 1 s.
+    /// time adapts to the network, between 300 ms and 1 s. With this setting, a node that has lost its quorum also
+    /// waits this long before calls fail with `Error::Unavailable`.
     pub fn election_timeout(self, timeout: Duration) -> Config {
         Config { election_timeout: Some(timeout), ..self }
     }

@@ -396,7 +396,7 @@ impl<P: Protocol, M: Machine<Reply = Reply>> World<P, M> for IsolatedWorld {
         self
     }
 
-    fn reply(&mut self, _: CommandId, _: Reply) {}
+    fn reply(&mut self, _: &synod_core::Command, _: Reply) {}
     fn refuse(&mut self, _: CommandId, _: Refusal) {}
     fn readable(&mut self, _: ReadId) {}
     fn unreadable(&mut self, _: ReadId, _: Refusal) {}

@@ -56,6 +56,7 @@ fn a_hello_of_release_0_3_is_understood() {
         expected_directory: Some(0x14),
         expected_name: 0x15,
         has_quorum: true,
+        exchanges: None,
     };
     let expected = Greeting {
         from: CALLER,

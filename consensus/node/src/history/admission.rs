@@ -32,6 +32,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 .attributes(to)
                 .map_or(0, |it| name_digest(&self.settings.token, &it.name)),
             has_quorum: self.has_quorum(guard, now),
+            exchanges: Some(guard.exchanges.for_peer(to)),
         })
     }
 
@@ -43,6 +44,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             && !overlap(self.roster.addresses(from), &greeting.addresses)
         {
             return Err(Rejection::OtherFounders(from));
+        }
+        if let Some(theirs) = &greeting.credentials {
+            guard.check_exchanges(from, theirs)?;
         }
         let is_second = guard.contacts.get(&from).is_some_and(|known| {
             greeting.credentials.is_none_or(|theirs| theirs.process != known.credentials.process)
@@ -67,11 +71,20 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             guard.unchecked.remove(&from);
             if guard.contacts.get(&from).is_some_and(|known| known.credentials.process == credentials.process)
             {
+                if let Some(theirs) = &credentials.exchanges {
+                    node.on_reconnection(guard, from, theirs);
+                }
                 return;
             }
-            let (own, theirs) = (Verdict::Pending, Verdict::Pending);
-            let contact =
-                Contact { credentials, claim: None, own, theirs, reached_at: None, is_branch: false };
+            let contact = Contact {
+                credentials,
+                claim: None,
+                own: Verdict::Pending,
+                theirs: Verdict::Pending,
+                reached_at: None,
+                is_branch: false,
+                admitted_after: guard.sequence,
+            };
             // It may stop before it has sent a claim.
             let known = guard.witnessed.get(&from).filter(|_| credentials.directory != 0);
             if known.is_some_and(|known| known.directory != credentials.directory) {

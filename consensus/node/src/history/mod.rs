@@ -8,6 +8,7 @@
 //! |---|---|
 //! | this one | the state, the wait at the start, sending claims |
 //! | `admission` | a second process of one member |
+//! | `reverts` | a machine that is reverted or cloned with its memory |
 //! | `rivals` | members of other clusters |
 //! | `exclusion` | stopping, and the next start |
 //! | `verdict` | judging a claim: who stops, and who is repaired |
@@ -16,25 +17,31 @@
 mod admission;
 mod exclusion;
 mod marks;
+mod reverts;
 mod rivals;
 mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use synod_core::outline::Layout;
 use synod_core::{Described, Head, Index, Lsn, Managed, NodeId, Rng, Time};
 use synod_replica::Packet;
 
 use self::marks::Marking;
-use crate::claim::{Claim, Credentials, Verdict};
+use crate::claim::{Claim, Credentials, LastField, RevertCheck, Verdict};
+use crate::exchanges::Exchanges;
 use crate::mutants::Mutant;
 use crate::run_files::{RunWrite, WriteKind};
 use crate::runs::{Promise, Runs, Usability, Witnessed};
 use crate::start::Run;
-use crate::{Application, Envelope, Host, Node, Stop};
+use crate::{Application, Envelope, Host, Node, Report, Stop};
 
 /// A member with nothing new repeats its claims after this many heartbeats.
 const IDLE_HEARTBEATS: u32 = 5;
+
+/// A conflict that lasts is reported again after this time, because its alert looks only at the last hour.
+const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(600);
 
 /// A peer's process that has connected in this run.
 struct Contact {
@@ -47,11 +54,24 @@ struct Contact {
     reached_at: Option<Time>,
     /// Whether its state has contradicted this member's.
     is_branch: bool,
+    /// The sequence number of this member's last claim before the process was admitted.
+    admitted_after: u64,
 }
 
 impl Contact {
     fn verdict(&self) -> Verdict {
         self.own.min(self.theirs)
+    }
+
+    /// Stores the peer's claim and its verdict.
+    fn take_claim(&mut self, mut claim: Claim) {
+        // A process that was reverted to an earlier run still has the verdict that it gave then. That verdict must not
+        // count, or this member would replace its record of the later run, which is the evidence of the revert.
+        if claim.revert_check.0.is_some_and(|check| check.judged_sequence <= self.admitted_after) {
+            claim.verdict = claim.verdict.min(Verdict::Pending);
+        }
+        self.theirs = claim.verdict;
+        self.claim = Some(claim);
     }
 
     fn is_settled(&self) -> bool {
@@ -86,8 +106,11 @@ pub(crate) struct HistoryGuard {
     /// Whether `runs` has what this run has found on the disk.
     has_closed_runs: bool,
     contacts: BTreeMap<NodeId, Contact>,
+    exchanges: Exchanges,
     /// The last process of each peer that the operator was told of.
     reported: BTreeMap<NodeId, u64>,
+    /// When `reported` was last emptied.
+    reported_since: Time,
     /// Peers of older releases, which cannot be compared.
     unchecked: BTreeSet<NodeId>,
     /// The peers that remember more of this member than its directory holds.
@@ -113,6 +136,7 @@ impl HistoryGuard {
     pub(crate) fn new(Run { runs, witnessed }: Run, listen_until: Time) -> HistoryGuard {
         HistoryGuard {
             rng: Rng::new(runs.current().process),
+            exchanges: Exchanges::new(runs.current().process),
             runs,
             witnessed,
             unsaved: None,
@@ -122,6 +146,7 @@ impl HistoryGuard {
             contacts: BTreeMap::new(),
             unchecked: BTreeSet::new(),
             reported: BTreeMap::new(),
+            reported_since: listen_until,
             accusers: BTreeSet::new(),
             restored_elsewhere: BTreeMap::new(),
             refusals: BTreeMap::new(),
@@ -265,7 +290,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 }
                 match guard.runs.usability {
                     Usability::Usable => Phase::Listening,
-                    Usability::RolledBack => Phase::RolledBack,
+                    Usability::RolledBack => {
+                        // The run that has found the rollback has ended, and so have its metrics.
+                        self.outside.host.report(Report::RolledBack);
+                        Phase::RolledBack
+                    }
                     Usability::Suspended(_) | Usability::Excluded(_) => Phase::Probation,
                 }
             }
@@ -275,6 +304,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             Phase::Repairing if !is_repairing && guard.runs.usability == Usability::RolledBack => {
                 guard.runs.usability = Usability::Usable;
                 self.outside.host.record(RunWrite::of_runs(&guard.runs));
+                self.report_accepted_loss();
                 Phase::Running
             }
             _ => return,
@@ -285,6 +315,17 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         (guard.phase, guard.check_at) = (next, Time::ZERO);
         (self.is_flush_due, self.outside.has_new_members) = (true, true);
+    }
+
+    /// Reports a repair that has continued from the newest copy, because the later writes were on no member.
+    fn report_accepted_loss(&mut self) {
+        let Some(last) = self.replica.take_accepted_loss() else { return };
+        tracing::error!(
+            last_index = last.0,
+            "a majority of the members was started on older copies of their data directories; the cluster \
+             continues from the newest copy, and acknowledged writes after it are lost"
+        );
+        self.outside.host.report(Report::LossAccepted);
     }
 
     fn has_listened(&self, guard: &HistoryGuard, now: Time) -> bool {
@@ -314,8 +355,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if guard.phase == Phase::Replaying {
             return;
         }
+        if now >= guard.reported_since + REPORT_AGAIN_AFTER {
+            guard.reported.clear();
+            guard.reported_since = now;
+        }
         guard.contacts.retain(|id, _| self.roster.is_known(*id));
-
         guard.witnessed.retain(|id, _| !self.roster.is_removed(*id));
         self.update_promise(guard);
         let news = (self.head(), guard.promise);
@@ -367,6 +411,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             return;
         };
         guard.sequence += 1;
+        let mut revert_check = None;
+        if contact.credentials.exchanges.is_some() {
+            revert_check = Some(RevertCheck {
+                exchanges: guard.exchanges.for_peer(to),
+                judged_sequence: contact.claim.map_or(0, |claim| claim.sequence),
+            });
+        }
         let claim = Claim {
             run: guard.runs.current(),
             sequence: guard.sequence,
@@ -380,6 +431,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             is_waiting: contact.theirs != Verdict::Accepted,
             witnessed: guard.witnessed.get(&to).copied(),
             has_started: self.roster.has_started(to),
+            revert_check: LastField(revert_check),
         };
         self.outside.host.post(to, Envelope::Claim(Box::new(claim)));
     }

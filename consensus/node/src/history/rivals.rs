@@ -60,7 +60,16 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         outcome.unwrap_or(Ok(()))
     }
 
-    /// Whether this run has reported that the peer is on another history.
+    /// Reports a caller whose cluster has this cluster's ID, and was founded at other addresses.
+    pub(crate) fn report_other_founders(&mut self, greeting: &Greeting) {
+        let Some(theirs) = greeting.credentials else { return };
+        if theirs.has_history {
+            let reason = "its cluster was founded at other addresses";
+            self.with_guard(|node, guard| node.report_conflict(guard, greeting.from, theirs.process, reason));
+        }
+    }
+
+    /// Whether this member has recently reported that the peer is on another history.
     pub fn has_reported_conflict(&self, peer: NodeId) -> bool {
         self.history.as_ref().is_some_and(|guard| guard.reported.contains_key(&peer))
     }

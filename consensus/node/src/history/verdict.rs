@@ -35,8 +35,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             if !is_current {
                 return;
             }
-            (contact.claim, contact.theirs) = (Some(claim), claim.verdict);
-            if claim.verdict != Verdict::Pending && node.roster.is_connected(now, from) {
+            contact.take_claim(claim);
+            if let Some(check) = &claim.revert_check.0 {
+                guard.exchanges.hear(from, claim.run.process, &check.exchanges);
+            }
+            if contact.theirs != Verdict::Pending && node.roster.is_connected(now, from) {
                 contact.reached_at = Some(now);
             }
             if guard.phase == Phase::Replaying {
@@ -44,6 +47,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
             let before = contact.own;
             node.judge_claim(guard, from);
+            node.count_exchange(guard, from, &claim);
             if guard.contacts[&from].own != before {
                 node.send_claim(guard, from);
             }
@@ -77,17 +81,27 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if !guard.has_closed_runs || !matches!(guard.phase, Phase::Listening | Phase::Running) {
             return Verdict::SameHistory;
         }
-        let lacking =
-            claim.witnessed.filter(|seen| guard.runs.lacks(seen) && !Mutant::RolledBackVotes.is_on());
-        match lacking {
-            // The peer may be the one that can see a branch, and a repair must not join two.
-            Some(_) if claim.verdict < Verdict::SameHistory => Verdict::SameHistory,
-            Some(seen) if self.is_accused(guard, from) => {
-                self.on_rollback(guard, from, &seen);
-                Verdict::SameHistory
-            }
-            _ => Verdict::Accepted,
+        let Some(seen) = claim.witnessed else { return Verdict::Accepted };
+        let has_forgotten_promise = self.has_forgotten_promise(guard, &seen);
+        let lacks_run = guard.runs.lacks(&seen) && !Mutant::RolledBackVotes.is_on();
+        if !has_forgotten_promise && !lacks_run {
+            return Verdict::Accepted;
         }
+        // The peer may be the one that can see a branch, and a repair must not join two.
+        if claim.verdict < Verdict::SameHistory {
+            return Verdict::SameHistory;
+        }
+        if !self.is_accused(guard, from) {
+            return Verdict::Accepted;
+        }
+        // An older directory is found at the first contact with a peer. If the peer has accepted this process before,
+        // the process itself has gone back in time.
+        if has_forgotten_promise || guard.exchanges.has_completed_any(from) {
+            self.stop_as_reverted(guard, from, "a peer remembers promises that this process has not made");
+        } else {
+            self.on_rollback(guard, from, &seen);
+        }
+        Verdict::SameHistory
     }
 
     fn is_conflict(&mut self, guard: &mut HistoryGuard, from: NodeId, claim: &Claim) -> bool {
@@ -139,7 +153,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     /// Counts a peer that remembers more of this member; true once an honest one must be among them.
-    fn is_accused(&self, guard: &mut HistoryGuard, by: NodeId) -> bool {
+    pub(super) fn is_accused(&self, guard: &mut HistoryGuard, by: NodeId) -> bool {
         guard.accusers.insert(by);
         guard.accusers.len() > self.liars_max()
     }
@@ -181,7 +195,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    /// Reports each process once.
+    /// Reports each process once, until the reports are forgotten.
     pub(super) fn report_conflict(
         &mut self,
         guard: &mut HistoryGuard,

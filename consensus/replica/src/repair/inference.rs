@@ -23,8 +23,13 @@ const LIVES_SKIPPED: u64 = 1 << 16;
 impl Repair {
     /// The outline, or what it waits for.
     pub(super) fn infer(&self) -> Result<Outline, String> {
-        let witnesses = self.witnesses()?;
-        let outline_of = |id: &NodeId| &self.peers[id].inventory.outline;
+        self.merge_outlines(&self.witnesses()?)
+    }
+
+    /// The newest promises and the most advanced log among these members, which may include this one.
+    pub(super) fn merge_outlines(&self, witnesses: &[NodeId]) -> Result<Outline, String> {
+        let outline_of =
+            |id: &NodeId| if *id == self.me { &self.outline } else { &self.peers[id].inventory.outline };
         let promises: Vec<_> = witnesses.iter().map(|id| (*id, outline_of(id).promises.clone())).collect();
         let Inference { promises, sources } = (self.rules.infer)(self.me, &self.outline.promises, &promises)?;
         let mut sources: Vec<&Outline> = sources.iter().map(outline_of).collect();
@@ -50,21 +55,44 @@ impl Repair {
         Ok(outline)
     }
 
+    /// The other voters of all configurations that may still decide.
+    pub(super) fn other_voters(&self) -> BTreeSet<NodeId> {
+        let mut voters = BTreeSet::new();
+        for members in self.configurations() {
+            voters.extend(members.voters.iter().chain(&members.outgoing));
+        }
+        voters.remove(&self.me);
+        if Mutant::RepairTrustsOnePeer.is_on() {
+            voters.retain(|id| self.peers.contains_key(id));
+        }
+        voters
+    }
+
+    /// The peers that have answered again after every voter's first answer. It is an error if a voter has not.
+    pub(super) fn recent_peers(&self) -> Result<BTreeSet<NodeId>, String> {
+        let voters = self.other_voters();
+        let all_answered =
+            voters.iter().filter_map(|id| self.peers.get(id)).map(|peer| peer.first_heard).max();
+        let mut recent = BTreeSet::new();
+        for (id, peer) in &self.peers {
+            if Some(peer.round) > all_answered {
+                recent.insert(*id);
+            }
+        }
+        if !voters.is_subset(&recent) {
+            let silent = names(voters.difference(&recent).copied());
+            return Err(format!("it needs an answer from every voter; start or remove {silent}"));
+        }
+        Ok(recent)
+    }
+
     /// The peers whose complete outlines cover every quorum.
     fn witnesses(&self) -> Result<Vec<NodeId>, String> {
         let configurations = self.configurations();
-        let voters = configurations.iter().flat_map(|members| members.voters.iter().chain(&members.outgoing));
-        let mut voters: BTreeSet<NodeId> = voters.copied().filter(|id| *id != self.me).collect();
+        let voters = self.other_voters();
+        let recent = self.recent_peers()?;
         let is_hasty = Mutant::RepairTrustsOnePeer.is_on();
-        voters.retain(|id| !is_hasty || self.peers.contains_key(id));
-        let all_answered =
-            voters.iter().filter_map(|id| self.peers.get(id)).map(|peer| peer.first_heard).max();
-        let is_recent = |id: &NodeId| self.peers.get(id).is_some_and(|peer| Some(peer.round) > all_answered);
-        if !voters.iter().all(is_recent) {
-            let silent = names(voters.into_iter().filter(|id| !is_recent(id)));
-            return Err(format!("it needs an answer from every voter; start or remove {silent}"));
-        }
-        let is_witness = |id: &NodeId| is_recent(id) && self.peers[id].inventory.is_complete;
+        let is_witness = |id: &NodeId| recent.contains(id) && self.peers[id].inventory.is_complete;
         // Half of the voters meet every quorum, unless this replica has removed one. Its outline or its list of
         // peers would show that.
         let is_covered = |members: &&Members| {

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use synod_core::outline::{Entry, Layout, Outline, Span};
 use synod_core::repair::Rules;
-use synod_core::wire::bounded;
-use synod_core::{Index, Members, wire_enum, wire_struct};
+use synod_core::wire::{Reader, bounded};
+use synod_core::{Index, Members, Wire, WireError, wire_enum, wire_struct};
 
 /// Bytes of entries in one response to a member that repairs its log; a larger entry travels alone.
 const COPIES_BYTES_MAX: usize = 1 << 20;
@@ -39,6 +40,8 @@ pub struct Inventory {
     pub(crate) outline: Outline,
     /// Whether the outline has all that the replica has promised and acknowledged.
     pub(crate) is_complete: bool,
+    /// Whether the outline is incomplete only because the replica has an intact, older copy of its files.
+    pub(crate) is_older_copy: bool,
     /// See [`Holdings`](synod_core::repair::Holdings).
     pub(crate) is_leader: bool,
     pub(crate) peer_life: u64,
@@ -63,8 +66,39 @@ wire_enum!(RepairMessage {
     3 Copies(entries),
     4 FetchSnapshot(at),
 });
-wire_struct!(Inventory { outline, is_complete, is_leader, peer_life in bounded, state, electorate });
 wire_struct!(Electorate { decided, in_force, proposed });
+
+/// The value of `peer_life` on the wire that marks an older copy. Release 0.3 could not decode another field. It sends
+/// zero in every incomplete inventory, and ignores a number as small as this one.
+const OLDER_COPY_MARK: u64 = 1;
+
+impl Wire for Inventory {
+    fn encode(&self, out: &mut BytesMut) {
+        let peer_life = if self.is_older_copy { OLDER_COPY_MARK } else { self.peer_life };
+        self.outline.encode(out);
+        self.is_complete.encode(out);
+        self.is_leader.encode(out);
+        peer_life.encode(out);
+        self.state.encode(out);
+        self.electorate.encode(out);
+    }
+
+    fn decode(from: &mut Reader) -> Result<Self, WireError> {
+        let outline = Outline::decode(from)?;
+        let is_complete = bool::decode(from)?;
+        let is_leader = bool::decode(from)?;
+        let peer_life = bounded(from)?;
+        Ok(Inventory {
+            outline,
+            is_complete,
+            is_older_copy: !is_complete && peer_life == OLDER_COPY_MARK,
+            is_leader,
+            peer_life,
+            state: Index::decode(from)?,
+            electorate: Electorate::decode(from)?,
+        })
+    }
+}
 
 impl Electorate {
     pub(crate) fn of(rules: &Rules, outline: &Outline, founders: &Arc<Members>) -> Electorate {

@@ -2,7 +2,7 @@
 //! Storage* (FAST 2018). The protocol does not run meanwhile, so the replica neither votes nor acknowledges.
 //!
 //! 1. The [outline](synod_core::outline) says what the log must hold. If it is incomplete, `inference` finds one that
-//!    covers whatever was lost.
+//!    covers whatever was lost. If a majority has older copies of its files, `newest_copy` accepts the loss instead.
 //! 2. A missing entry is copied from any peer that has it, damaged or not; no leader is needed. Or a peer's snapshot
 //!    covers it. Or it is dropped, because a leader's log proves that it was never decided.
 //! 3. With nothing missing, the log is written again, and the protocol starts from it as after a crash.
@@ -11,6 +11,7 @@
 
 mod inference;
 mod message;
+mod newest_copy;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +25,7 @@ use synod_core::quorum::{Outcome, joint_vote};
 use synod_core::repair::Rules;
 use synod_core::{Index, Members, NodeId, SnapshotRef, Value};
 
+use self::newest_copy::OlderCopy;
 use crate::mutants::Mutant;
 
 /// Stretches of missing entries in one request of a repair; later ones are asked for afterwards.
@@ -71,6 +73,8 @@ pub(crate) struct Repair {
     /// Whether the outline was complete on the disk, and whether it is complete now.
     was_complete: bool,
     is_outlined: bool,
+    /// Set if the files are an intact, older copy, until the peers turn out to cover what that lacks.
+    older_copy: Option<OlderCopy>,
     electorate: Electorate,
     applied: Index,
     values: BTreeMap<(Index, Epoch), Value>,
@@ -120,6 +124,7 @@ impl Repair {
             outline,
             was_complete: is_complete,
             is_outlined: is_complete,
+            older_copy: None,
             applied,
             values: salvaged
                 .entries
@@ -298,7 +303,7 @@ impl Repair {
         }
         self.peers.insert(from, Peer { inventory, round, first_heard });
         if !self.is_outlined
-            && let Ok(outline) = self.infer()
+            && let Some(outline) = self.choose_outline()
         {
             let term = |outline| (self.rules.terms)(outline).current;
             assert!(term(&outline) >= term(&self.outline), "a repair takes back no promise");
@@ -308,6 +313,16 @@ impl Repair {
             self.fetch_from(from);
         }
         self.take_snapshot();
+    }
+
+    /// Returns the outline to repair the log to, once the peers' answers allow one.
+    fn choose_outline(&mut self) -> Option<Outline> {
+        if let Ok(outline) = self.infer() {
+            // The peers have everything that was committed, so nothing is lost.
+            self.older_copy = None;
+            return Some(outline);
+        }
+        self.accept_loss()
     }
 
     /// Whether this peer has every entry that this replica has helped to decide, or still may.
@@ -359,9 +374,12 @@ impl Repair {
 
     /// What this replica can tell a peer that is damaged too.
     pub(crate) fn inventory(&self) -> Inventory {
+        // All members must compare the same copies, so an older copy is shown as it was found.
+        let outline = self.older_copy.as_ref().map_or(&self.outline, OlderCopy::outline);
         Inventory {
-            outline: self.outline.clone(),
+            outline: outline.clone(),
             is_complete: self.was_complete,
+            is_older_copy: self.older_copy.is_some(),
             is_leader: false,
             peer_life: 0,
             state: self.snapshot.as_ref().map_or(Index::ZERO, |(_, base)| base.at),

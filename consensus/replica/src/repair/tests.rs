@@ -30,7 +30,15 @@ fn outline(term: u64, terms: &[u64]) -> Outline {
 fn peer(term: u64, terms: &[u64]) -> Inventory {
     let outline = outline(term, terms);
     let electorate = Electorate::of(&RULES, &outline, &founders());
-    Inventory { outline, is_complete: true, is_leader: false, peer_life: 0, state: Index::ZERO, electorate }
+    Inventory {
+        outline,
+        is_complete: true,
+        is_older_copy: false,
+        is_leader: false,
+        peer_life: 0,
+        state: Index::ZERO,
+        electorate,
+    }
 }
 
 /// A member with this log, of which only the first entry is readable.
@@ -90,4 +98,61 @@ fn two_lost_ends_are_refused() {
     assert!(
         repair.result().is_none() && repair.obstacle().contains("entries after 2 may have been committed")
     );
+}
+
+fn older_peer(term: u64, terms: &[u64]) -> Inventory {
+    Inventory { is_complete: false, is_older_copy: true, ..peer(term, terms) }
+}
+
+/// A member with an intact, older copy of this log, of which it has applied only the first entry.
+fn rolled_back(term: u64, terms: &[u64]) -> Repair {
+    let mut repair = damaged(older_peer(term, terms));
+    repair.mark_as_older_copy(entries(terms).skip(1).collect());
+    repair
+}
+
+/// Two older copies continue from the newest one, but only when every voter has answered.
+#[test]
+fn older_copies_continue_from_the_newest() {
+    let mut repair = rolled_back(1, &[1]);
+    let peers = [older_peer(1, &[1, 1]), peer(2, &[1, 1, 2])];
+    (0..3).for_each(|_| round(&mut repair, &peers[..1]));
+    assert_eq!(repair.accepted_loss(), None);
+
+    (0..2).for_each(|_| round(&mut repair, &peers));
+    assert_eq!(repair.accepted_loss(), Some(Index(3)));
+    assert_eq!(repair.missing.len(), 2);
+}
+
+/// An older copy may have the longest log. It supplies the entries that the member which was not rolled back lacks.
+#[test]
+fn the_own_copy_may_be_the_newest() {
+    let mut repair = rolled_back(1, &[1, 1, 1, 1]);
+    (0..2).for_each(|_| round(&mut repair, &[older_peer(1, &[1, 1, 1]), peer(1, &[1, 1])]));
+    assert_eq!(repair.accepted_loss(), Some(Index(4)));
+    assert_eq!(Vec::from_iter(repair.missing.keys().copied()), [Index(2)]);
+}
+
+/// One older copy loses nothing, and a damaged peer leaves the decision to the operator.
+#[test]
+fn a_loss_is_accepted_only_among_intact_copies() {
+    let mut alone = rolled_back(1, &[1]);
+    (0..2).for_each(|_| round(&mut alone, &[peer(1, &[1, 1]), peer(1, &[1, 1])]));
+    assert!(alone.is_outlined && alone.accepted_loss().is_none());
+
+    let cut = Inventory { is_complete: false, ..peer(1, &[1]) };
+    let mut beside_damage = rolled_back(1, &[1]);
+    (0..3).for_each(|_| round(&mut beside_damage, &[cut.clone(), peer(1, &[1, 1])]));
+    assert!(!beside_damage.is_outlined);
+}
+
+/// The mark of an older copy survives the wire, and no other inventory gets it.
+#[test]
+fn an_older_copy_is_marked_on_the_wire() {
+    let cut = Inventory { is_complete: false, ..peer(1, &[1]) };
+    let first_life = Inventory { peer_life: 1, ..peer(1, &[1]) };
+    for inventory in [older_peer(1, &[1]), cut, first_life] {
+        let decoded = Inventory::decode_all(inventory.to_bytes()).expect("a valid inventory");
+        assert_eq!(decoded.is_older_copy, inventory.is_older_copy);
+    }
 }

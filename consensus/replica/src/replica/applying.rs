@@ -80,7 +80,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                 let reply = self.machine.apply(at, command, audience);
                 self.check_known(at, &reply)?;
                 if waits {
-                    world.reply(command.id, reply);
+                    world.reply(command, reply);
                 }
             }
         }

@@ -70,6 +70,10 @@ pub struct Replica<P: Protocol, M: Machine> {
     is_paused: bool,
     /// After a repair, the protocol delivers again what the machine has applied up to here.
     repeats_upto: Index,
+    /// Whether [`Replica::begin_repair`] has asked for a snapshot. It asks once, because the disk may be full.
+    has_tried_snapshot_for_repair: bool,
+    /// See [`Replica::take_accepted_loss`].
+    accepted_loss: Option<Index>,
 }
 
 impl<P: Protocol, M: Machine> Replica<P, M> {
@@ -105,6 +109,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             config: config.clone(),
             is_paused: false,
             repeats_upto: Index::ZERO,
+            has_tried_snapshot_for_repair: false,
+            accepted_loss: None,
             protocol,
             machine,
             limits,

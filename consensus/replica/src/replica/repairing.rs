@@ -118,10 +118,20 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         if !is_idle || !self.has_applied_all() {
             return false;
         }
-        let RepairSource { inventory: Inventory { outline, .. }, mut entries, mut snapshot } =
+        let RepairSource { inventory: Inventory { outline, .. }, entries, mut snapshot } =
             self.repair_source(&protocol, self.id);
+        // The log in memory may begin after the last snapshot. A new snapshot closes that gap. Without it the repair
+        // needs a peer's snapshot, and no peer has one if this member has the newest of several older copies.
+        let snapshot_end = snapshot.as_ref().map_or(Index::ZERO, |(_, base)| base.at);
+        let has_gap = snapshot_end < outline.base.at && !self.protocol.may_lose_decisions();
+        if has_gap && !self.has_tried_snapshot_for_repair {
+            self.has_tried_snapshot_for_repair = true;
+            self.want_snapshot();
+            return false;
+        }
+        self.has_tried_snapshot_for_repair = false;
         // The peers agree with what it has applied. A later entry may be of a term that has had another leader.
-        entries.retain(|entry| entry.at <= self.applied);
+        let (entries, unapplied) = entries.into_iter().partition(|entry| entry.at <= self.applied);
         let needs_state = outline.base.at > Index::ZERO || self.protocol.may_lose_decisions();
         snapshot.take_if(|_| self.protocol.may_lose_decisions());
         let salvaged = SalvagedState {
@@ -134,13 +144,20 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         };
         // Answers to an earlier repair must match no round of this one.
         self.config.seed = self.config.seed.wrapping_add(1);
-        self.repairing = Some(RepairState::new(&self.config, protocol.rules, salvaged, cause.to_owned()));
+        let mut repairing = RepairState::new(&self.config, protocol.rules, salvaged, cause.to_owned());
+        repairing.repair.mark_as_older_copy(unapplied);
+        self.repairing = Some(repairing);
         self.protocol = Self::idle_protocol(&self.config, now);
         self.out.messages.clear();
         self.snapshots.forget_retry();
         self.opener.ask_again();
         self.out.note(format!("{cause}; this member is repaired from its peers before it takes part"));
         true
+    }
+
+    /// Returns the last index of the newest copy, once, if the last repair has accepted the loss of later entries.
+    pub fn take_accepted_loss(&mut self) -> Option<Index> {
+        self.accepted_loss.take()
     }
 
     /// Names the peers that a repair can ask: a damaged log may not know the present members.
@@ -203,6 +220,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             .packets
             .extend(repair.outbox.drain(..).map(|(to, message)| (to, Packet::Repair(message))));
         let Some((facts, applied)) = repair.result() else { return Ok(()) };
+        self.accepted_loss = repair.accepted_loss();
 
         let snapshot = repair.snapshot.as_ref().map(|(snapshot, _)| snapshot.clone());
         if let Some(new) = &snapshot
@@ -282,6 +300,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             ),
             outline,
             is_complete: true,
+            is_older_copy: false,
             is_leader: held.is_leader,
             peer_life: held.peer_life,
             state: self.applied,

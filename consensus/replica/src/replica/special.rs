@@ -105,7 +105,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             };
             self.check_known(at, &reply)?;
             if waits {
-                world.reply(command.id, reply);
+                world.reply(command, reply);
             }
         }
         Ok(())

@@ -72,7 +72,7 @@ impl World<Causal, Nothing> for Asked {
         self
     }
 
-    fn reply(&mut self, _id: CommandId, _reply: ()) {}
+    fn reply(&mut self, _command: &Command, _reply: ()) {}
     fn refuse(&mut self, id: CommandId, reason: Refusal) {
         unreachable!("{id:?} refused: {reason:?}");
     }

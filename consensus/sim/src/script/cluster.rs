@@ -435,8 +435,8 @@ impl<P: Protocol> World<P, Tally> for ScriptWorld<'_, P> {
         self
     }
 
-    fn reply(&mut self, id: CommandId, reply: u64) {
-        self.says(format_args!("replies to {id:?}: {reply}"));
+    fn reply(&mut self, command: &synod_core::Command, reply: u64) {
+        self.says(format_args!("replies to {:?}: {reply}", command.id));
     }
 
     fn refuse(&mut self, id: CommandId, reason: Refusal) {

@@ -14,6 +14,7 @@ use synod_node::{
 use synod_wal::sim_disk::{Loss, SimDisk};
 
 use super::node::{Health, Joined, Mounted, Volume};
+use super::reverts::MachineSnapshot;
 use super::storage::{DurableLog, Noted};
 use super::{CLUSTER, Event, World};
 use crate::family::Family;
@@ -24,15 +25,16 @@ use crate::trace::{FaultDuration, TraceKind};
 /// A copy of a running member's directory.
 pub(super) struct VolumeCopy {
     pub(super) volume: Volume,
-    process: u64,
+    pub(super) process: u64,
     /// The copy holds no more than this.
-    end: Promise,
-    voters: Vec<NodeId>,
+    pub(super) end: Promise,
+    pub(super) voters: Vec<NodeId>,
 }
 
 pub(super) enum Step {
     PutBack(NodeId, Box<VolumeCopy>),
     Mount(NodeId),
+    Revert(Box<MachineSnapshot>),
 }
 
 impl<F: Family, S: Subject> World<F, S> {
@@ -47,6 +49,7 @@ impl<F: Family, S: Subject> World<F, S> {
                     self.crash(id, None, lasts / 8);
                 }
             }
+            FaultKind::Revert => self.plan_revert(id, lasts, draw),
             FaultKind::LateMount => {
                 let id = if self.node(id).joined == Joined::AtFirst { id } else { NodeId(1) };
                 if self.is_witnessed(id, |_| true) {
@@ -65,7 +68,8 @@ impl<F: Family, S: Subject> World<F, S> {
         match step {
             Step::PutBack(id, copy) if self.epoch == 0 => _ = self.put_back(id, *copy),
             Step::Mount(id) => self.mount_own(id),
-            Step::PutBack(..) => {}
+            Step::Revert(snapshot) if self.epoch == 0 => self.revert_among_faults(*snapshot),
+            Step::PutBack(..) | Step::Revert(_) => {}
         }
     }
 
@@ -181,6 +185,7 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         self.crash(id, None, Duration::ZERO);
+        self.end_revert(id);
         if let Mounted::Stray(_, own) = std::mem::take(&mut self.node(id).mounted) {
             self.recorder.note(self.now, Some(id), || TraceKind::Fault("its own volume is back".to_owned()));
             self.swap_volume(id, *own);
@@ -195,6 +200,9 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Checks that a member with a wrong directory gets nothing from its peers, except by a repair.
     pub(super) fn judge_mounted(&mut self, id: NodeId) {
         let node = &mut self.nodes[id.0 as usize - 1];
+        if node.revert.as_ref().is_some_and(|revert| revert.has_connections()) {
+            return;
+        }
         let (Mounted::OlderCopy(end) | Mounted::Stray(end, _)) = node.mounted else { return };
         if let Some(applied) = self.trail.iter().find(|it| it.at > end && it.id.origin != id) {
             let property =
@@ -263,6 +271,9 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// A member stops because of its directory.
     pub(super) fn stop_for_directory(&mut self, id: NodeId, stop: &Stop) {
+        if self.node(id).revert.is_some() {
+            return self.stop_after_revert(id, stop);
+        }
         if self.is_judged(id) && !matches!(stop, Stop::RepairBlocked(_)) {
             return self.stop(id, &stop.to_string());
         }

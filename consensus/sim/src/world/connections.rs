@@ -141,6 +141,22 @@ impl<F: Family, S: Subject> World<F, S> {
         self.schedule(from, to, Duration::ZERO, Stage::Closed);
     }
 
+    /// Breaks a connection without a sign. The dialling member learns of it after `delay`.
+    pub(super) fn break_silently(&mut self, from: NodeId, to: NodeId, delay: Duration) {
+        self.redial(from, to, None);
+        self.schedule(from, to, delay, Stage::Closed);
+    }
+
+    /// Lets a connection continue without a new handshake, although one of its ends was replaced.
+    pub(super) fn keep_open(&mut self, from: NodeId, to: NodeId) {
+        self.redial(from, to, None);
+        let receiver_life = self.node(to).life;
+        if let Some(connection) = self.connection(from, to) {
+            connection.state = State::Up;
+            connection.receiver_life = receiver_life;
+        }
+    }
+
     /// Tells all others that their connection to this member has closed, and later that it is up.
     pub(super) fn report_as_gone(&mut self, id: NodeId, lasts: Duration) {
         for other in (1..=self.nodes.len() as u64).map(NodeId) {
@@ -273,6 +289,9 @@ impl<F: Family, S: Subject> World<F, S> {
         self.counts.handshakes += 1;
         let life = self.node(to).life;
         self.connection(from, to).into_iter().for_each(|connection| connection.receiver_life = life);
+        if let Some(revert) = &mut self.node(to).revert {
+            revert.greeted_by.insert(from);
+        }
         let greeting = self.greeting(from, to);
         let mut answer = Ok(self.node(to).level);
         if self.restore_changes_id && self.node(from).is_restored != self.node(to).is_restored {

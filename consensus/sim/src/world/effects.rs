@@ -87,8 +87,11 @@ impl<F: Family, S: Subject> World<F, S> {
         let Some(running) = &mut self.nodes[id.0 as usize - 1].running else { return };
         std::mem::swap(&mut self.trail, &mut running.member.machine_mut().trail);
         self.judge_mounted(id);
+        self.judge_answers_after_revert(id);
         self.trail.clear();
-        self.effects.reports.clear();
+        for report in self.effects.reports.drain(..) {
+            self.counts.accepted_losses += u64::from(matches!(report, Reported::LossAccepted));
+        }
         self.effects.answers.clear();
     }
 
@@ -298,6 +301,10 @@ impl<F: Family, S: Subject> World<F, S> {
                 }
                 Reported::Latest(members) => self.start_added(&members),
                 Reported::Published => self.node(id).has_published = true,
+                // The ledger is kept only while every committed entry has a copy.
+                Reported::LossAccepted => {
+                    self.broken(("durability", format!("{id:?} accepts a loss, but nothing was lost")))
+                }
                 Reported::Suspicion => {
                     self.recorder.note(now, Some(id), || TraceKind::Note("suspects its leader".to_owned()))
                 }

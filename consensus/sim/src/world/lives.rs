@@ -82,6 +82,11 @@ impl<F: Family, S: Subject> World<F, S> {
         if node.running.is_some() || node.held_down || node.health != Health::Fine {
             return;
         }
+        // A reverted process has ended before it noticed. Its peers may not recognize its directory as an older copy,
+        // so the operator undoes the revert.
+        if node.revert.is_some() {
+            return self.mount_own(id);
+        }
         if !node.has_run && !node.is_restored && !self.is_judged(id) && !self.arrives(id) {
             return;
         }

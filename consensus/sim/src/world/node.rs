@@ -11,6 +11,7 @@ use super::FrozenOf;
 use super::connections::Connection;
 use super::foresight::Candidacy;
 use super::outside::Effects;
+use super::reverts::Revert;
 use super::storage::{DurableLog, Noted, Storage};
 use crate::disk::{Loss, SimDisk};
 use crate::family::{Family, Promise};
@@ -54,6 +55,8 @@ pub(crate) struct Node<F: Family, S: Subject> {
     /// The number after which its last run began to number commands.
     pub(crate) first_number: u64,
     pub(crate) mounted: Mounted,
+    /// Set while it runs a process that was reverted with its memory.
+    pub(crate) revert: Option<Revert>,
     /// Whether a restore has created its directory.
     pub(crate) is_restored: bool,
     /// Whether its member gives up a blocked repair.
@@ -197,6 +200,11 @@ impl Clock {
         }
         let left = (u128::from(left) * MILLION).div_ceil(MILLION + u128::from(self.ppm));
         Time(self.world.0.saturating_add(u64::try_from(left).unwrap_or(u64::MAX)))
+    }
+
+    /// A clock of the same rate that shows `own` at this simulated time.
+    pub(crate) fn set_to(&self, now: Time, own: Time) -> Clock {
+        Clock::new(now, own, self.ppm)
     }
 
     /// Jumps ahead.

@@ -31,6 +31,7 @@ pub(crate) enum Reported {
     Latest(Members),
     Published,
     Suspicion,
+    LossAccepted,
 }
 
 /// The effects of a flush, by lane.
@@ -94,6 +95,7 @@ impl<P: Protocol, M: Auditable> Host<P, Audited<M>> for Effects<P, M> {
             Report::Members { latest, .. } => Reported::Latest(latest.clone()),
             Report::Published => Reported::Published,
             Report::LeaderSuspected => Reported::Suspicion,
+            Report::LossAccepted => Reported::LossAccepted,
             Report::FalseSuspicion | Report::HandingOver | Report::HistoryConflict | Report::RolledBack => {
                 return;
             }

@@ -74,13 +74,23 @@ pub enum Recovery {
 impl<F: Family, S: Subject> World<F, S> {
     /// Runs both phases and all checks.
     pub fn run(mut self) -> Outcome<S> {
-        self.compares_histories = true;
-        self.run_until(Time::ZERO + self.plan.safety);
+        self.run_safety_phase();
         self.conclude()
     }
 
-    /// Runs the liveness phase and all checks.
+    pub(super) fn run_safety_phase(&mut self) {
+        self.compares_histories = true;
+        self.run_until(Time::ZERO + self.plan.safety);
+    }
+
+    /// Runs the liveness phase and all checks, and ends the run.
     pub(super) fn conclude(mut self) -> Outcome<S> {
+        let (recovery, judged) = self.run_last_phases();
+        self.finish(recovery, judged)
+    }
+
+    /// Runs the liveness phase, the checks of the history, and the trials.
+    pub(super) fn run_last_phases(&mut self) -> (Recovery, Option<Judged>) {
         (1..=self.nodes.len() as u64).for_each(|id| self.mount_own(NodeId(id)));
         let core = self.violation.is_none().then(|| self.choose_core()).flatten();
         let recovery = core.as_ref().map_or(Recovery::NotTried, |core| self.liveness(core));
@@ -98,7 +108,7 @@ impl<F: Family, S: Subject> World<F, S> {
             self.run_trials(&core);
             self.run_fork_trial();
         }
-        self.finish(recovery, judged)
+        (recovery, judged)
     }
 
     /// See [`Outcome::progress`].

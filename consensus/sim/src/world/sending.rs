@@ -97,7 +97,7 @@ impl<F: Family, S: Subject> World<F, S> {
             Some("nobody is there")
         } else if flight <= self.node(from).flights_void {
             Some("the connection is closed")
-        } else if !self.wants(to, from) || self.is_orphaned(from, to) {
+        } else if !self.wants(to, from) || self.is_orphaned(from, to) || self.is_broken_by_revert(from, to) {
             self.close(from, to);
             Some("the connection is closed")
         } else {

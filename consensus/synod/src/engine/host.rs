@@ -78,6 +78,7 @@ impl<P: Protocol, S: Service> Host<P, S::Machine> for EngineHost<P, S> {
             Report::FalseSuspicion => _ = counters.false_suspicions.fetch_add(1, Relaxed),
             Report::HistoryConflict => _ = counters.history_conflicts.fetch_add(1, Relaxed),
             Report::RolledBack => _ = counters.rollbacks.fetch_add(1, Relaxed),
+            Report::LossAccepted => _ = counters.accepted_losses.fetch_add(1, Relaxed),
             Report::HandingOver => _ = counters.handovers.fetch_add(1, Relaxed),
             Report::Proposed(_) | Report::Refused(..) | Report::Declined(_) | Report::Configured(..) => {}
         }

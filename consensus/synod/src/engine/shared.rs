@@ -54,6 +54,8 @@ pub struct Counters {
     pub history_conflicts: AtomicU64,
     /// How often a peer has shown its data directory to be an older copy.
     pub rollbacks: AtomicU64,
+    /// How often it has continued from the newest copy, after a majority was rolled back.
+    pub accepted_losses: AtomicU64,
     /// The leaders that it has seen.
     pub leader_changes: AtomicU64,
     /// How often it has suspected its leader.

@@ -78,6 +78,10 @@ impl<S: DiskStateMachine> Node<S> {
             counter "synod_snapshot_failures_total" = shared.snapshot_failures();
             /// Processes of peers that it has found on another history.
             counter "synod_history_conflicts_total" = counters.history_conflicts.load(Relaxed);
+            /// How often its data directory was found to be an older copy.
+            counter "synod_rollbacks_total" = counters.rollbacks.load(Relaxed);
+            /// How often a majority was rolled back, and it has continued from the newest copy without the later commands.
+            counter "synod_rollback_losses_total" = counters.accepted_losses.load(Relaxed);
             /// How often it has found damage in its files.
             counter "synod_damage_found_total" = counters.damage_found.load(Relaxed) + counters.repairs.load(Relaxed);
             /// Completed passes of the scrub.

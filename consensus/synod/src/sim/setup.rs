@@ -36,7 +36,7 @@ pub(super) struct Setup {
 impl Setup {
     /// The setup of one run, and the faults that suit it.
     pub(super) fn for_seed(&self, seed: u64) -> (Setup, FaultSet) {
-        use FaultKind::{Byzantine, Growth, Members, OlderRelease, Snapshots, Wipe};
+        use FaultKind::{Byzantine, Growth, Members, OlderRelease, Revert, Snapshots, Wipe};
         let setup = Setup {
             is_long: seed % 5 == 4,
             older: self.older.clone().filter(|_| seed % 2 == 1),
@@ -46,6 +46,8 @@ impl Setup {
         let keeps_disks = setup.older.is_some() || self.present.storage == Storage::Files;
         let is_left_out = |kind: &FaultKind| match kind {
             Byzantine | OlderRelease => true,
+            // The simulator copies a process by repeating its run, which a user's state machine may not allow.
+            Revert => true,
             Snapshots => setup.is_long,
             Growth | Members => setup.older.is_some(),
             _ => keeps_disks && (kind.is_accident() || *kind == Wipe),

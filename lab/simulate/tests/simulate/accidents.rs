@@ -11,8 +11,8 @@ use crate::{run_options, seeds};
 /// Every accident happens, among crashes, partitions and growth, and none splits a cluster or stalls it.
 #[test]
 fn a_cluster_keeps_one_history() {
-    let options =
-        run_options("rollback,late-mount,clone,missed-restore,growth,kill,power,partition,snapshots", 8);
+    let accidents = "rollback,late-mount,clone,missed-restore,revert,volume-snapshots";
+    let options = run_options(&format!("{accidents},growth,kill,power,partition,snapshots"), 8);
     let mut happened = BTreeSet::new();
     for simulator in ALL {
         let report = simulator.campaign(&mut (0..seeds(40)), &options, &mut |_, outcome| {

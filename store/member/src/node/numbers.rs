@@ -55,6 +55,8 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         counter "synod_history_conflicts_total" = counters.history_conflicts.load(Relaxed);
         /// How often this member's data directory was found to be an older copy.
         counter "synod_rollbacks_total" = counters.rollbacks.load(Relaxed);
+        /// How often a majority was rolled back, and this member has continued from the newest copy without the later writes.
+        counter "synod_rollback_losses_total" = counters.accepted_losses.load(Relaxed);
         /// How often this member has suspected its leader.
         counter "synod_leader_suspicions_total" = counters.leader_suspicions.load(Relaxed);
         /// How often a peer that was suspected for its silence was alive.

@@ -1,0 +1,95 @@
+//! Copies the memory of a running process, as the snapshot of a virtual machine does.
+//!
+//! A member cannot be cloned: its state machine and its files are of any type. But a run is deterministic. So the
+//! simulator only notes the moment of the snapshot. When it needs the copy, it repeats the run in a second world up to
+//! that moment, and takes the process from there.
+
+use synod_core::NodeId;
+
+use super::World;
+use super::node::Running;
+use crate::disk::SimDisk;
+use crate::family::Family;
+use crate::faults::FaultKind;
+use crate::plan::PlanOf;
+use crate::subject::Subject;
+use crate::trace::Recorder;
+
+/// What is needed to repeat a run.
+pub(super) struct Copier<F: Family, S: Subject> {
+    config: S::Config,
+    seed: u64,
+    plan: PlanOf<F>,
+    /// The number of moments that were noted so far.
+    moments: u64,
+    /// In the second world: the moment at which it ends, and the process that was taken then.
+    wanted: Option<Moment>,
+    taken: Option<ProcessCopy<F, S>>,
+}
+
+/// The moment of a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Moment {
+    number: u64,
+    /// The digest over all events before it, which shows that the second world is the same.
+    trace_hash: u64,
+}
+
+/// A process, and the disk on which it has its files open.
+pub(super) struct ProcessCopy<F: Family, S: Subject> {
+    pub(super) running: Running<F, S>,
+    pub(super) disk: SimDisk,
+}
+
+impl<F: Family, S: Subject> Copier<F, S> {
+    /// Returns a copier if the run may revert a machine.
+    pub(super) fn for_run(config: &S::Config, seed: u64, plan: &PlanOf<F>) -> Option<Self> {
+        if !plan.faults.has(FaultKind::Revert) {
+            return None;
+        }
+        Some(Copier {
+            config: config.clone(),
+            seed,
+            plan: plan.clone(),
+            moments: 0,
+            wanted: None,
+            taken: None,
+        })
+    }
+}
+
+impl<F: Family, S: Subject> World<F, S> {
+    /// Notes this moment, so that the process of a running member can be copied later.
+    ///
+    /// Returns `None` in a second world that has reached its end.
+    pub(super) fn note_moment(&mut self, id: NodeId) -> Option<Moment> {
+        let copier = self.copier.as_mut()?;
+        copier.moments += 1;
+        let moment = Moment { number: copier.moments, trace_hash: self.hash };
+        if copier.wanted != Some(moment) {
+            return Some(moment);
+        }
+        let node = &mut self.nodes[id.0 as usize - 1];
+        let running = node.running.take()?;
+        // The second world must not touch the disk again.
+        let disk = std::mem::replace(&mut node.disk, SimDisk::new(0));
+        copier.taken = Some(ProcessCopy { running, disk });
+        // A violation is what ends every phase and trial of a run.
+        self.broken(("the end of a repeated run", String::new()));
+        None
+    }
+
+    /// Returns a copy of the process as it was at this moment.
+    pub(super) fn copy_process(&self, moment: Moment) -> ProcessCopy<F, S> {
+        let copier = self.copier.as_ref().expect("a moment was noted");
+        let mut second =
+            World::<F, S>::with_config(&copier.config, copier.seed, copier.plan.clone(), Recorder::default());
+        second.copier.as_mut().expect("it has the same plan").wanted = Some(moment);
+        second.run_safety_phase();
+        if second.violation.is_none() {
+            second.run_last_phases();
+        }
+        let taken = second.copier.and_then(|copier| copier.taken);
+        taken.expect("a repeated run reaches the same moment")
+    }
+}

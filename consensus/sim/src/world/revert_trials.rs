@@ -1,0 +1,98 @@
+//! The last trial of a run with [reverts](super::reverts): one machine of a healthy cluster is reverted or cloned.
+//!
+//! Unlike the reverts among the other faults, a trial also requires that the member notices, and returns to work.
+
+use synod_core::{Described, NodeId};
+use synod_node::Greeting;
+
+use super::World;
+use super::reverts::{Connections, MachineSnapshot};
+use crate::family::Family;
+use crate::faults::FaultKind;
+use crate::subject::Subject;
+use crate::trace::FaultDuration;
+
+impl<F: Family, S: Subject> World<F, S> {
+    /// Takes a snapshot of the leader or of another voter, lets it work, and then uses the snapshot.
+    pub(super) fn run_revert_trial(&mut self, voters: &[NodeId]) {
+        let id = match self.leader() {
+            Some(leader) if self.rng.chance(0.5) => leader,
+            _ => voters[0],
+        };
+        let Some(snapshot) = self.snapshot_machine(id) else { return };
+        // The member's own writes use the command numbers that it will use again.
+        let is_outlived = self.write_until(id, |world| world.is_outlived(&snapshot));
+        if !is_outlived || !self.passes(id, self.stands_behind(id)) || !self.is_outlived(&snapshot) {
+            return;
+        }
+        let others: Vec<NodeId> = voters.iter().copied().filter(|other| *other != id).collect();
+        match self.rng.below(4) {
+            0 => self.start_clone_of_machine(&snapshot, &others),
+            1 if self.leader() != Some(id) => self.revert_with_connections(snapshot, &others),
+            2 => self.revert_beside_restarted_peers(snapshot, &others),
+            _ => {
+                self.revert(snapshot, Connections::Broken);
+                self.expect_return(id, &others);
+            }
+        }
+    }
+
+    /// A clone has the same process ID as the original, and dials the peers from another address.
+    fn start_clone_of_machine(&mut self, snapshot: &MachineSnapshot, others: &[NodeId]) {
+        let id = snapshot.id;
+        self.fault(Some(id), FaultKind::Revert, FaultDuration::AMoment, || {
+            "is cloned with its memory".to_owned()
+        });
+        let mut clone = self.copy_process(snapshot.moment).running.member;
+        for &peer in others {
+            let credentials = clone.credentials(self.now, peer);
+            let greeting = Greeting { credentials, ..self.greeting(id, peer) };
+            let mut is_admitted = false;
+            self.with(peer, |member, now| is_admitted = member.admit(now, greeting).is_ok());
+            if is_admitted {
+                return self
+                    .broken(("a member has one process", format!("{peer:?} admits a clone of {id:?}")));
+            }
+        }
+    }
+
+    /// Only the replies are checked here. The peers may take commands of the reverted process, so the ledger ends.
+    fn revert_with_connections(&mut self, snapshot: MachineSnapshot, others: &[NodeId]) {
+        let id = snapshot.id;
+        self.is_forked = true;
+        self.revert(snapshot, Connections::Kept);
+        self.expect_notice(id, others);
+    }
+
+    /// Peers that have restarted know the member only from their files.
+    fn revert_beside_restarted_peers(&mut self, snapshot: MachineSnapshot, others: &[NodeId]) {
+        let id = snapshot.id;
+        self.revert(snapshot, Connections::Broken);
+        for &peer in others {
+            self.crash(peer, None, self.plan.election / 10);
+        }
+        self.expect_return(id, others);
+    }
+
+    /// Checks that a reverted process stops by itself; returns whether it does.
+    fn expect_notice(&mut self, id: NodeId, others: &[NodeId]) -> bool {
+        let has_stopped = self.write_until(others[0], |world| world.node(id).revert.is_none());
+        if !has_stopped {
+            self.broken(("a revert is noticed", format!("{id:?} was reverted with its memory, and runs")));
+        }
+        has_stopped
+    }
+
+    /// Checks that a reverted process stops, and that its member takes part again after a restart.
+    fn expect_return(&mut self, id: NodeId, others: &[NodeId]) {
+        if !self.expect_notice(id, others) {
+            return;
+        }
+        let applied = self.stands_behind(others[0]).max(Some(0));
+        // Under PBFT the others may have to change the view several times, each with a longer timeout.
+        let attempts = 1 + F::Protocol::liars_max(others.len() + 1);
+        if !(0..attempts).any(|_| self.passes(id, applied)) {
+            self.broken(("termination", format!("{id:?} commits nothing after its revert")));
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The last trial of a run with volume snapshots: each member's volume is copied at another moment, and all are put back.
+//!
+//! The writes after the newest copy are lost, so the ledger ends. All members must continue from the newest copy by
+//! themselves, and the loss must be reported.
+
+use synod_core::{Head, Managed, NodeId, Protocol};
+use synod_node::Application;
+
+use super::World;
+use super::node::Volume;
+use super::storage::Noted;
+use crate::family::Family;
+use crate::faults::FaultKind;
+use crate::subject::Subject;
+
+impl<F: Family, S: Subject> World<F, S> {
+    /// Copies the volumes one after the other while a client writes, and starts all members on the copies.
+    pub(super) fn put_all_volumes_back(&mut self, voters: &[NodeId]) {
+        if F::Protocol::REPAIR.is_none() {
+            return;
+        }
+        let mut copies = Vec::new();
+        let mut newest = None;
+        for &id in voters {
+            let Some(copy) = self.copy_volume(id) else { return };
+            copies.push((id, copy.volume));
+            newest = self.node(id).running.as_mut().and_then(|running| running.member.head());
+            if !self.write_and_wait_for_claims(voters[0]) {
+                return;
+            }
+        }
+        let Some(newest) = newest else { return };
+        self.vary_copies(&mut copies);
+
+        self.begin_fork(voters[0], FaultKind::VolumeSnapshots, "all volumes are put back");
+        for (id, volume) in copies {
+            self.swap_volume(id, volume);
+        }
+        self.expect_newest_copy(voters, &newest);
+    }
+
+    /// Commits some writes, and waits until all members have told each other of them.
+    fn write_and_wait_for_claims(&mut self, writer: NodeId) -> bool {
+        let has_written = self.passes(writer, self.stands_behind(writer));
+        self.run_for(self.plan.answer * 2);
+        has_written
+    }
+
+    /// Makes the copies less tidy, as real ones are.
+    fn vary_copies(&mut self, copies: &mut [(NodeId, Volume)]) {
+        // A snapshot of the block device lacks the applied index that only the page cache had.
+        if self.rng.chance(0.5) {
+            for (_, volume) in copies.iter_mut() {
+                volume.noted = Noted::default();
+            }
+        }
+        // A copy that is made file by file may have a later `peers` than log. Then even the newest log counts as an
+        // older copy, and no member is left that could repair the others.
+        if self.rng.chance(0.4) {
+            for (id, volume) in copies.iter_mut() {
+                if let Some(later) = self.node(*id).disk.contents("peers") {
+                    volume.disk.edit("peers", |content| *content = later);
+                }
+            }
+        }
+    }
+
+    /// Checks that all members commit new writes on top of the newest copy.
+    fn expect_newest_copy(&mut self, voters: &[NodeId], newest: &Head) {
+        let has_passed = |world: &mut Self, id: &NodeId| {
+            let head = world.node(*id).running.as_mut().and_then(|running| running.member.head());
+            head.is_some_and(|head| head.last.at > newest.last.at)
+        };
+        let all_serve = self.write_until(voters[0], |world| voters.iter().all(|id| has_passed(world, id)));
+        for &id in voters {
+            if let Some(why) = self.stopped(id) {
+                let what = format!("{id:?} stops after all volumes were put back: {why}");
+                return self.broken(("no stop without a cause", what));
+            }
+            if self.contradicts(id, newest) {
+                return self.broken(("durability", format!("{id:?} lacks writes of the newest copy")));
+            }
+        }
+        if !all_serve {
+            return self.broken((
+                "termination",
+                "the cluster stays down after all volumes were put back".to_owned(),
+            ));
+        }
+        if self.counts.accepted_losses == 0 {
+            self.broken(("a loss is reported", "writes are lost, and no member says so".to_owned()));
+        }
+    }
+
+    /// Whether a member's history has other commands than the one that ends at `head`.
+    fn contradicts(&mut self, id: NodeId, head: &Head) -> bool {
+        let Some(running) = &mut self.node(id).running else { return false };
+        let machine = running.member.machine_mut();
+        machine.with_state(|state| state.lineage().is_some_and(|lineage| lineage.contradicts(head)))
+    }
+}
