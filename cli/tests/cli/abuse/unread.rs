@@ -5,7 +5,8 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use synod_http2::frame::{kind, setting};
+use synod_http2::frame::{flag, kind, put_head, setting};
+use synod_http2::hpack::put_literal;
 
 use super::good::Victim;
 use super::wire::{Wire, put_call, put_message};
@@ -156,4 +157,27 @@ fn a_paused_watch_stream_continues() {
             replies += 1;
         }
     }
+}
+
+/// Streams that each ask for a page over HTTP/2, without a window for the responses.
+#[test]
+fn page_floods() {
+    let mut block = BytesMut::new();
+    let fields =
+        [(":method", "GET"), (":scheme", "http"), (":path", "/dashboard"), (":authority", "localhost")];
+    for (name, value) in fields {
+        put_literal(&mut block, name.as_bytes(), value.as_bytes());
+    }
+    // The budget for responses is 256 MB. Without a limit, these streams would take more than 900 MB.
+    Victim::stands(256, |port| {
+        let mut wire = Wire::connect(port, &[(setting::INITIAL_WINDOW_SIZE, 0)]);
+        wire.socket.set_write_timeout(Some(Duration::from_millis(500))).expect("a timeout");
+        let mut out = BytesMut::new();
+        for stream in (1..500_000).step_by(2) {
+            put_head(&mut out, block.len(), kind::HEADERS, flag::END_HEADERS | flag::END_STREAM, stream);
+            out.extend_from_slice(&block);
+        }
+        wire.send(&out);
+        wire
+    });
 }

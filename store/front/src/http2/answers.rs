@@ -100,7 +100,8 @@ impl Connection {
             Some(Ok(bytes)) => {
                 let held = self.backlog.set(self.output.held() + bytes.len());
                 // An endless stream is read in small pieces, so that the number of streams bounds its memory.
-                if held.is_err() && !stream.progress.is_endless && bytes.len() > BODY_WAITING_MAX {
+                let is_too_much = bytes.len() > BODY_WAITING_MAX || self.output.held() > HOARD_BYTES;
+                if held.is_err() && !stream.progress.is_endless && is_too_much {
                     return self.reset(id, reason::ENHANCE_YOUR_CALM);
                 }
                 self.output.push(stream, Piece::Data { bytes, is_last });

@@ -459,6 +459,7 @@ impl Connection {
                     return self.on_end(id);
                 }
             }
+            RequestKind::Plain(..) if self.is_hoarding() => self.reset(id, reason::REFUSED_STREAM),
             RequestKind::Plain(request, announced) => {
                 let (upload, body) = Upload::new(id, announced, &self.taken, self.intake.share());
                 if is_last {

@@ -25,6 +25,8 @@ const WAITING_TIGHT: usize = 16 * 1024;
 const LONG_BYTES: usize = 8 * 1024;
 /// An idle connection frees a buffer larger than this.
 const IDLE_CAPACITY: usize = 16 * 1024;
+/// The memory of a stream with queued data, apart from that data. Otherwise tiny responses could pile up uncounted.
+const STREAM_OVERHEAD_BYTES: usize = 2048;
 
 const CONTENT_TYPE: &[u8] = b"content-type";
 const GRPC: &[u8] = b"application/grpc";
@@ -47,7 +49,7 @@ pub(super) struct Output {
     table: Table,
     /// Streams with queued data, served round robin.
     turns: VecDeque<u32>,
-    /// Bytes of response data queued in all streams.
+    /// Bytes of response data queued in all streams, and the overhead of those streams.
     pending: usize,
     /// Whether the memory budget for responses is tight.
     is_tight: bool,
@@ -82,6 +84,11 @@ pub(super) enum WriteOutcome {
     Full,
 }
 
+/// What a stream with this much queued data counts against the memory budget for responses.
+fn queued_cost(bytes: usize) -> usize {
+    if bytes == 0 { 0 } else { bytes + STREAM_OVERHEAD_BYTES }
+}
+
 impl Output {
     pub(super) fn new() -> Output {
         Output {
@@ -111,15 +118,16 @@ impl Output {
     /// Queues a piece of a response.
     pub(super) fn push(&mut self, stream: &mut Stream, piece: Piece) {
         if let Piece::Data { bytes, .. } = &piece {
+            self.pending -= queued_cost(stream.sending.bytes);
             stream.sending.bytes += bytes.len();
-            self.pending += bytes.len();
+            self.pending += queued_cost(stream.sending.bytes);
         }
         stream.sending.pieces.push_back(piece);
     }
 
     /// Removes a closed stream's queue from the count.
     pub(super) fn forget(&mut self, stream: &Stream) {
-        self.pending -= stream.sending.bytes;
+        self.pending -= queued_cost(stream.sending.bytes);
     }
 
     /// The buffer, for control frames.
@@ -276,8 +284,9 @@ impl Output {
                         self.put_long_data(id, part, ended);
                     }
                     stream.sending.window -= now as i64;
+                    self.pending -= queued_cost(stream.sending.bytes);
                     stream.sending.bytes -= now;
-                    self.pending -= now;
+                    self.pending += queued_cost(stream.sending.bytes);
                     had_data = true;
                     if now < whole {
                         return match () {
