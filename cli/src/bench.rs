@@ -9,11 +9,7 @@ use synod_member::protocol::{PROTOCOLS, Row};
 pub(crate) fn run(target: &Target, options: &Options) -> ExitCode {
     let endpoints = || {
         target.login.register()?;
-        target
-            .endpoints
-            .iter()
-            .map(|word| Ok(address(word, &target.security)?.to_string().parse()?))
-            .collect()
+        target.endpoints.iter().map(|word| address(word, &target.security)).collect()
     };
     let setting = Setting {
         endpoints: &endpoints,

@@ -71,6 +71,16 @@ fn commands_work() {
     crate::common::until("the key is mirrored", || output(&other, &destination, "get key").contains("value"));
 }
 
+/// The load generator has connections of its own.
+#[cfg(feature = "lab")]
+#[test]
+fn bench_works() {
+    let cluster = Cluster::prepare(1, &[]);
+    let url = start_at(&cluster, "unix", "member.sock");
+    output(&cluster, &url, "bench load put --connections=2 --requests=20 --warmup=0");
+    assert!(cluster.members[0].metric("etcd_mvcc_put_total") >= Some(20));
+}
+
 /// `unixs` always means TLS, and `unix` does with a TLS flag. The certificate is verified.
 #[test]
 fn tls_works() {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_client::ServerAddress;
 use synod_rig::usage::{Usage, usage};
 use synod_rig::{Environment, Program, Tls, WAIT_MAX};
 use tempfile::TempDir;
@@ -90,7 +91,12 @@ impl Cluster {
     }
 
     /// The client endpoints of the members.
-    pub(crate) fn endpoints(&self) -> Vec<SocketAddr> {
+    pub(crate) fn endpoints(&self) -> Vec<ServerAddress> {
+        self.tcp_endpoints().into_iter().map(ServerAddress::Tcp).collect()
+    }
+
+    /// The TCP addresses of the members' client endpoints.
+    pub(crate) fn tcp_endpoints(&self) -> Vec<SocketAddr> {
         self.rig.endpoints()
     }
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Result;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_client::ServerAddress;
 
 use crate::connect::call;
 
@@ -24,7 +24,7 @@ pub struct Compactions {
 }
 
 /// The current revision, by a linearizable read.
-pub(crate) async fn revision(endpoint: SocketAddr, key: &str) -> Result<i64> {
+pub(crate) async fn revision(endpoint: ServerAddress, key: &str) -> Result<i64> {
     let range = pb::RangeRequest { key: key.to_owned().into(), count_only: true, ..Default::default() };
     let answer: pb::RangeResponse = call(endpoint, Method::Range, &range).await?;
     Ok(answer.header.map_or(0, |header| header.revision))
@@ -32,7 +32,7 @@ pub(crate) async fn revision(endpoint: SocketAddr, key: &str) -> Result<i64> {
 
 impl Compactions {
     /// Compacts up to the revision of the previous step. The first step only reads the revision.
-    pub(crate) async fn step(&mut self, endpoints: &[SocketAddr]) {
+    pub(crate) async fn step(&mut self, endpoints: &[ServerAddress]) {
         let mut failure = None;
         for endpoint in endpoints {
             match self.step_at(*endpoint).await {
@@ -43,7 +43,7 @@ impl Compactions {
         *self.errors.entry(failure.unwrap_or_default()).or_default() += 1;
     }
 
-    async fn step_at(&mut self, endpoint: SocketAddr) -> Result<()> {
+    async fn step_at(&mut self, endpoint: ServerAddress) -> Result<()> {
         let now = revision(endpoint, "0").await?;
         if let Some(revision) = self.previous.filter(|previous| *previous > self.compacted) {
             let request = pb::CompactionRequest { revision, physical: false };
@@ -60,7 +60,11 @@ impl Compactions {
     }
 
     /// Compacts every period, if there is one, until it is dropped.
-    pub(crate) async fn repeat(&mut self, endpoints: &[SocketAddr], period: Option<Duration>) -> Infallible {
+    pub(crate) async fn repeat(
+        &mut self,
+        endpoints: &[ServerAddress],
+        period: Option<Duration>,
+    ) -> Infallible {
         let Some(period) = period else { return std::future::pending().await };
         let mut ticks = tokio::time::interval(period);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -1,12 +1,11 @@
 //! Opens connections, as this process's user if it has one.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use anyhow::{Context, Result, anyhow};
 use prost::Message;
 use synod_api::Method;
-use synod_client::Client;
+use synod_client::{Client, ServerAddress};
 
 use crate::connection::Connection;
 use crate::plan::DEADLINE;
@@ -22,7 +21,7 @@ impl Connection {
     /// # Errors
     /// If no endpoint is reachable.
     pub(crate) async fn connect_all(
-        endpoints: &[SocketAddr],
+        endpoints: &[ServerAddress],
         count: usize,
         refused: &mut BTreeMap<String, u64>,
     ) -> Result<Vec<Connection>> {
@@ -49,7 +48,7 @@ impl Connection {
 /// # Errors
 /// The server's message, or a timeout after a minute.
 pub(crate) async fn call<M: Message + Default>(
-    endpoint: SocketAddr,
+    endpoint: ServerAddress,
     method: Method,
     request: &impl Message,
 ) -> Result<M> {

@@ -1,13 +1,12 @@
 //! A connection with its socket.
 
 use std::cell::RefCell;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use anyhow::{Result, anyhow, bail};
-use synod_client::login;
 use synod_client::transport::{self, Transport};
+use synod_client::{ServerAddress, login};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::wire::{Received, Wire, written};
@@ -21,15 +20,15 @@ thread_local! {
 
 /// A connection with its socket.
 pub(crate) struct Connection {
-    pub(crate) endpoint: SocketAddr,
+    pub(crate) endpoint: ServerAddress,
     socket: Transport,
     pub(crate) wire: Wire,
 }
 
 impl Connection {
     /// Opens a connection, as this process's user if it has one.
-    pub(crate) async fn connect(endpoint: SocketAddr) -> Result<Connection> {
-        let mut wire = Wire::new(endpoint.to_string());
+    pub(crate) async fn connect(endpoint: ServerAddress) -> Result<Connection> {
+        let mut wire = Wire::new(endpoint.authority());
         if let Some(token) = login::token(endpoint).await? {
             wire.set_token(token);
         }

@@ -7,7 +7,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
-use synod_client::Client;
+use synod_client::{Client, ServerAddress};
 use synod_rig::usage::{forget_peak, usage};
 
 use crate::cluster::Cluster;
@@ -153,7 +153,7 @@ fn waits(meter: &Meter) -> impl Iterator<Item = Figure> {
 }
 
 /// Makes new connections, each for one answer, until the time is over.
-async fn connecting(endpoint: std::net::SocketAddr, time: Duration) -> Result<(Meter, Duration)> {
+async fn connecting(endpoint: ServerAddress, time: Duration) -> Result<(Meter, Duration)> {
     let began = Instant::now();
     let line = async || -> Result<Meter> {
         let mut meter = Meter::default();
@@ -315,7 +315,7 @@ async fn with_keys(cluster: &Cluster, keys: u64) -> Result<Vec<Figure>> {
 }
 
 /// Reads a whole snapshot and discards it.
-async fn snapshot(endpoint: std::net::SocketAddr) -> Result<()> {
+async fn snapshot(endpoint: ServerAddress) -> Result<()> {
     let mut client = Client::connect(&[endpoint], Vec::new()).await?;
     let request = pb::SnapshotRequest::default();
     Ok(client.stream(Method::Snapshot, &request, |_: pb::SnapshotResponse| ControlFlow::Continue(())).await?)

@@ -3,7 +3,6 @@
 //! Requests go to the leader, or to the first member in a protocol without one. Each column therefore means the same in
 //! every row: the service that clients of one member get, and the resources that all members use.
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -11,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_client::ServerAddress;
 use synod_net::{PeerSecurity, http};
 use synod_rig::{Program, Tls};
 
@@ -100,7 +100,7 @@ async fn recovery(cluster: &Cluster) -> Result<Duration> {
     let mut times = Vec::new();
     for _ in 0..FAILURES {
         let dead = asked(cluster).await;
-        let survivors: Vec<SocketAddr> = (0..cluster.endpoints().len())
+        let survivors: Vec<ServerAddress> = (0..cluster.endpoints().len())
             .filter(|at| *at != dead)
             .map(|at| cluster.endpoints()[at])
             .collect();
@@ -118,7 +118,7 @@ async fn recovery(cluster: &Cluster) -> Result<Duration> {
 
 /// Sends puts to all endpoints repeatedly, without waiting for earlier ones: a request forwarded to the dead member may
 /// never complete.
-async fn first_answer(endpoints: &[SocketAddr]) {
+async fn first_answer(endpoints: &[ServerAddress]) {
     let put = pb::PutRequest { key: "recovered".into(), ..pb::PutRequest::default() };
     let mut puts = FuturesUnordered::new();
     let mut again = tokio::time::interval(AGAIN_EVERY);
@@ -156,7 +156,7 @@ async fn spent(cluster: &Cluster) -> Result<Spent> {
     Ok(spent)
 }
 
-async fn metrics(endpoint: SocketAddr) -> Result<String> {
+async fn metrics(endpoint: ServerAddress) -> Result<String> {
     let (status, page) = http::get(&endpoint.into(), "/metrics", &PeerSecurity::default()).await?;
     ensure!(status == 200, "HTTP status {status}");
     Ok(String::from_utf8_lossy(&page).into_owned())

@@ -1,7 +1,6 @@
 //! Writes the keys for a run's reads in advance.
 
 use std::future::poll_fn;
-use std::net::SocketAddr;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -12,6 +11,7 @@ use anyhow::{Result, anyhow, bail};
 use bytes::Bytes;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_client::ServerAddress;
 use synod_core::Rng;
 
 use crate::connection::Connection;
@@ -25,7 +25,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// As for [`fill_with`].
-pub async fn fill(endpoint: SocketAddr, keys: u64, key_bytes: usize, value_bytes: usize) -> Result<()> {
+pub async fn fill(endpoint: ServerAddress, keys: u64, key_bytes: usize, value_bytes: usize) -> Result<()> {
     fill_with(endpoint, keys, key_bytes, value_bytes..=value_bytes).await
 }
 
@@ -35,7 +35,7 @@ pub async fn fill(endpoint: SocketAddr, keys: u64, key_bytes: usize, value_bytes
 /// # Errors
 /// The first failure, or no response for half a minute.
 pub async fn fill_with(
-    endpoint: SocketAddr,
+    endpoint: ServerAddress,
     keys: u64,
     key_bytes: usize,
     lengths: RangeInclusive<usize>,

@@ -1,6 +1,5 @@
 //! A client that reads all keys again and again, to see how long the others wait.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
@@ -10,6 +9,7 @@ use anyhow::{Result, anyhow, ensure};
 use bytes::Bytes;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_client::ServerAddress;
 use synod_net::PeerSecurity;
 use synod_net::http::{Connection, Request};
 
@@ -35,7 +35,7 @@ pub(crate) struct Reader {
 
 impl Reader {
     /// Starts to read `keys` keys at a time.
-    pub(crate) fn start(endpoint: SocketAddr, form: Form, keys: u64) -> Result<Reader> {
+    pub(crate) fn start(endpoint: ServerAddress, form: Form, keys: u64) -> Result<Reader> {
         let stopped = Arc::new(AtomicBool::new(false));
         let stop = stopped.clone();
         let thread = thread::Builder::new().name("greedy".to_owned()).spawn(move || {
@@ -61,7 +61,7 @@ impl Reader {
     }
 }
 
-async fn by_grpc(endpoint: SocketAddr) -> Result<()> {
+async fn by_grpc(endpoint: ServerAddress) -> Result<()> {
     let everything = Bytes::from_static(b"\0");
     let request =
         pb::RangeRequest { key: everything.clone(), range_end: everything, ..pb::RangeRequest::default() };
@@ -69,7 +69,7 @@ async fn by_grpc(endpoint: SocketAddr) -> Result<()> {
     call::<()>(endpoint, Method::Range, &request).await
 }
 
-async fn as_json(endpoint: SocketAddr) -> Result<()> {
+async fn as_json(endpoint: ServerAddress) -> Result<()> {
     let body = Bytes::from_static(br#"{"key":"AA==","range_end":"AA=="}"#);
     let request = Request::post("/v3/kv/range").header("content-type", "application/json").body(body)?;
     let mut connection = Connection::open(&endpoint.into(), &PeerSecurity::default(), READ_TIMEOUT).await?;

@@ -1,9 +1,10 @@
 //! The parameters of a run.
 
-use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
+
+use synod_client::ServerAddress;
 
 /// The deadline of calls, unless another is set: the default timeout of Kubernetes' API server.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
@@ -106,7 +107,7 @@ pub struct End {
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The endpoints, used in turn by the connections.
-    pub endpoints: Vec<SocketAddr>,
+    pub endpoints: Vec<ServerAddress>,
     /// The number of connections, at least 1.
     pub connections: usize,
     /// Requests in flight on each connection.
@@ -243,7 +244,8 @@ mod tests {
     /// An invalid plan is refused with a reason before any request.
     #[test]
     fn impossible_plans() {
-        let good = Plan { endpoints: vec![([127, 0, 0, 1], 1).into()], ..Plan::default() };
+        let good =
+            Plan { endpoints: vec![ServerAddress::Tcp(([127, 0, 0, 1], 1).into())], ..Plan::default() };
         assert_eq!(good.check(), Ok(()));
         let wrong = |change: fn(&mut Plan)| {
             let mut plan = good.clone();

@@ -7,7 +7,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::task::{Context, Poll};
@@ -17,6 +16,7 @@ use anyhow::{Result, anyhow, ensure};
 use prost::Message;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_client::ServerAddress;
 
 use crate::connection::Connection;
 use crate::measure::Meter;
@@ -46,7 +46,7 @@ const WATCHERS_MAX: usize = 1_000_000;
 #[derive(Clone, Debug)]
 pub struct WatchPlan {
     /// The endpoints, used in turn by the watchers' connections; the writer uses the first reachable one.
-    pub endpoints: Vec<SocketAddr>,
+    pub endpoints: Vec<ServerAddress>,
     /// The number of watchers.
     pub watchers: usize,
     /// The number of connections.

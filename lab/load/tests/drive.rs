@@ -1,12 +1,13 @@
 //! Runs against a minimal server that answers, stops responding or disconnects: every request is accounted for.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use synod_client::ServerAddress;
 use synod_http2::frame::{self, HEAD, Head, PREFACE, flag, kind};
 use synod_load::drive::{Outcome, Shared, run};
 use synod_load::plan::{End, Pace, Plan};
@@ -20,7 +21,7 @@ enum Mood {
 }
 
 /// Starts a server; returns its address and its count of requests. Its threads end with their connections.
-fn server(mood: Mood) -> (SocketAddr, Arc<AtomicU64>) {
+fn server(mood: Mood) -> (ServerAddress, Arc<AtomicU64>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, seen) = (listener.local_addr().unwrap(), Arc::new(AtomicU64::new(0)));
     let counted = seen.clone();
@@ -31,7 +32,7 @@ fn server(mood: Mood) -> (SocketAddr, Arc<AtomicU64>) {
             std::thread::spawn(move || serve(stream, mood, &seen));
         }
     });
-    (address, seen)
+    (address.into(), seen)
 }
 
 fn serve(mut stream: TcpStream, mood: Mood, seen: &AtomicU64) -> std::io::Result<()> {
@@ -71,7 +72,7 @@ fn serve(mut stream: TcpStream, mood: Mood, seen: &AtomicU64) -> std::io::Result
     }
 }
 
-fn plan(endpoints: &[SocketAddr]) -> Plan {
+fn plan(endpoints: &[ServerAddress]) -> Plan {
     Plan {
         endpoints: endpoints.to_vec(),
         connections: 3,
@@ -156,9 +157,9 @@ fn the_warm_up_leaves_nothing_behind() {
 /// Unreachable endpoints are skipped and reported; without any reachable one the run fails.
 #[test]
 fn dead_endpoints() {
-    let dead = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let dead = ServerAddress::Tcp(TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap());
     let (alive, seen) = server(Mood::Answers);
-    let outcome_of = |endpoints: &[SocketAddr]| outcome(&plan(endpoints), |_| {});
+    let outcome_of = |endpoints: &[ServerAddress]| outcome(&plan(endpoints), |_| {});
     let outcome = outcome_of(&[dead, alive]).unwrap();
     assert!(outcome.meter.succeeded() > 0 && outcome.connected == 3 && seen.load(Relaxed) > 0);
     assert!(outcome.lost.keys().all(|why| why.contains(&dead.to_string())) && outcome.lost.len() == 1);

@@ -1,7 +1,6 @@
 //! Unary and streaming calls on one HTTP/2 connection.
 
 use std::future::poll_fn;
-use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -99,16 +98,6 @@ impl Client {
     #[must_use]
     pub fn address(&self) -> ServerAddress {
         self.address
-    }
-
-    /// The TCP address of this connection's server.
-    ///
-    /// # Panics
-    /// If the connection is to a Unix socket.
-    #[must_use]
-    pub fn endpoint(&self) -> SocketAddr {
-        let ServerAddress::Tcp(address) = self.address else { panic!("a Unix socket has no TCP address") };
-        address
     }
 
     /// The metadata of all requests.

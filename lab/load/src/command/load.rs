@@ -174,7 +174,7 @@ pub(super) async fn run(setting: &Setting<'_>, load: &Options) -> Result<ExitCod
 async fn prepare(plan: &Plan, fill: bool, patience: Duration) -> Result<()> {
     let mut client = Client::connect(&plan.endpoints, with_deadline()).await?;
     if fill {
-        return drive::fill_with(client.endpoint(), plan.keys, plan.key_bytes, plan.value_lengths()).await;
+        return drive::fill_with(client.address(), plan.keys, plan.key_bytes, plan.value_lengths()).await;
     }
     let count = pb::RangeRequest {
         key: key_name(0, plan.key_bytes),

@@ -1,14 +1,13 @@
 //! What `synod bench` needs from the rest of the program, which passes it in, so that this crate compiles without the
 //! store and the simulator.
 
-use std::net::SocketAddr;
-
 use anyhow::Result;
+use synod_client::ServerAddress;
 
 /// The cluster of the command line, and the protocols of this build.
 pub struct Setting<'a> {
     /// Resolves `--endpoints`, and registers the TLS settings and the user for them.
-    pub endpoints: &'a dyn Fn() -> Result<Vec<SocketAddr>>,
+    pub endpoints: &'a dyn Fn() -> Result<Vec<ServerAddress>>,
     /// `--command-timeout`, in seconds.
     pub timeout_seconds: f64,
     /// The protocols that `synod serve` offers.

@@ -1,13 +1,13 @@
 //! The parameters of the load of Kubernetes, and the times of a run.
 
 use std::cell::Cell;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_client::ServerAddress;
 
 use crate::connect::call;
 
@@ -20,7 +20,7 @@ pub(super) const GRACE: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Updates, watchers and lists are spread over these; the objects are created at the first.
-    pub endpoints: Vec<SocketAddr>,
+    pub endpoints: Vec<ServerAddress>,
     /// All keys begin with this; it ends with a slash.
     pub prefix: String,
     /// The number of nodes, each with a lease object.

@@ -3,13 +3,13 @@
 //! They are compared with the revisions of acknowledged updates, so other clients' writes do not look like gaps.
 
 use std::future::poll_fn;
-use std::net::SocketAddr;
 use std::task::{Context, Poll};
 
 use anyhow::{Context as _, Result, bail};
 use prost::Message;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_client::ServerAddress;
 
 use super::plan::prefix_end;
 use crate::connection::Connection;
@@ -133,7 +133,7 @@ pub(super) struct Watcher {
 
 impl Watcher {
     /// Watches a prefix from the revision after this one.
-    pub(super) async fn open(endpoint: SocketAddr, prefix: &str, revision: i64) -> Result<Watcher> {
+    pub(super) async fn open(endpoint: ServerAddress, prefix: &str, revision: i64) -> Result<Watcher> {
         let create = pb::WatchCreateRequest {
             key: prefix.to_owned().into(),
             range_end: prefix_end(prefix),

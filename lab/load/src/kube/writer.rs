@@ -1,7 +1,6 @@
 //! Creates the objects, then updates them at fixed rates with the transaction of an API server.
 
 use std::future::poll_fn;
-use std::net::SocketAddr;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -12,6 +11,7 @@ use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_api::etcdserverpb::request_op::Request;
 use synod_api::etcdserverpb::response_op::Response;
+use synod_client::ServerAddress;
 
 use super::objects::Objects;
 use super::plan::{Clock, GRACE};
@@ -61,7 +61,7 @@ impl Resource {
     /// Creates all objects as fast as the server allows; `created` gets their number so far.
     pub(super) async fn create(
         &mut self,
-        endpoint: SocketAddr,
+        endpoint: ServerAddress,
         mut created: impl FnMut(usize),
     ) -> Result<()> {
         let count = self.revisions.len();
@@ -203,7 +203,7 @@ impl Writer {
     /// Connects to each endpoint; the store is at `revision`.
     pub(super) async fn new(
         resources: [Resource; 2],
-        endpoints: &[SocketAddr],
+        endpoints: &[ServerAddress],
         revision: i64,
     ) -> Result<Writer> {
         let mut connections = Vec::new();

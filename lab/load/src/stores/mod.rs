@@ -91,7 +91,7 @@ impl Store {
             Store::ZooKeeper(jars) => Running::Other(zookeeper::start(jars, directory).await?),
         };
         let (endpoints, pids) = match &running {
-            Running::Etcd(cluster) => (cluster.endpoints(), cluster.pids()),
+            Running::Etcd(cluster) => (cluster.tcp_endpoints(), cluster.pids()),
             Running::Other(servers) => (servers.endpoints.clone(), servers.pids()),
         };
         let connect = async |at: usize| self.connect(endpoints[at % endpoints.len()]).await;
