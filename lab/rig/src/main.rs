@@ -20,13 +20,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use synod_rig::{Cluster, Latency, Member, Program, SlowDisk, Supervisor, interrupted};
+use synod_rig::{Cluster, Latency, Member, Program, SlowDisk, Supervisor, Tls, interrupted};
 
 /// Members are numbered from 0.
 #[derive(Deserialize)]
 #[serde(tag = "command", rename_all = "kebab-case", deny_unknown_fields)]
 enum Command {
     /// The first command. It starts nothing, and answers with each member's name, client port, peer URL, data directory and log file.
+    /// With TLS, `tls` has the files that a client needs: `cacert`, `cert` and `key`.
     Create(Settings),
     /// Starts a member and answers with its `pid`, without waiting until it serves. Another program and further flags stay in effect.
     Start {
@@ -74,6 +75,9 @@ struct Settings {
     /// Whether peers connect through relays, which cuts need.
     #[serde(default)]
     relayed: bool,
+    /// Whether clients and peers use mutual TLS.
+    #[serde(default)]
+    tls: bool,
 }
 
 /// A cluster that has been created.
@@ -97,6 +101,9 @@ impl Session {
         if settings.relayed {
             builder = builder.relayed(Latency::default());
         }
+        if settings.tls {
+            builder = builder.tls(Tls::Mutual);
+        }
         Ok(Session {
             cluster: builder.prepare()?,
             is_relayed: settings.relayed,
@@ -114,7 +121,16 @@ impl Session {
                 "log": member.log_file.to_string_lossy(),
             })
         };
-        json!({"members": self.cluster.members().iter().map(describe).collect::<Value>()})
+        let mut description =
+            json!({"members": self.cluster.members().iter().map(describe).collect::<Value>()});
+        if let Some(certificate) = self.cluster.certificate() {
+            description["tls"] = json!({
+                "cacert": certificate.authority.to_string_lossy(),
+                "cert": certificate.file.to_string_lossy(),
+                "key": certificate.key.to_string_lossy(),
+            });
+        }
+        description
     }
 
     fn member(&self, number: usize) -> Result<Arc<Member>> {
