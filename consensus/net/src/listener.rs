@@ -6,8 +6,9 @@ use std::path::Path;
 
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
-/// Connections that wait to be accepted (the listen backlog).
-const BACKLOG: i32 = 1024;
+/// Connections that wait to be accepted (the listen backlog). The system lowers it to its own limit, `somaxconn`. A
+/// client that finds the queue full tries again only after a second or more.
+const BACKLOG: i32 = 65_535;
 
 /// Listens at an address. As in Go, `0.0.0.0` and `[::]` both mean every address of IPv4 and IPv6.
 ///
