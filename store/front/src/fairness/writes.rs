@@ -7,19 +7,29 @@ use synod_net::descriptors::PortKind;
 
 use super::flow::Flow;
 use super::queue::FairQueue;
-use super::window::Window;
+use super::window::{Sample, Window, WorkKind};
 
 /// Writes that wait for admission, or one for each connection if that is more; 8 KiB or 8 operations count as one.
 const WAITING_WRITES_MAX: usize = 32_768;
 const WORK_PER_SPACE: u32 = 8;
 
-/// The time that a write waits for admission; it is refused if its turn comes later.
+/// The time that a write waits for admission on a fast disk; it is refused if its turn comes later.
 const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Once a write has waited this long, the queue is kept shorter until it has been empty. Otherwise a slow member would
 /// spend its time on writes whose clients are about to give up.
 const STANDING_WAIT: Duration = Duration::from_secs(1);
 const STANDING_SPACE: usize = 10_000;
+
+/// A slow disk lengthens both waits by the time of this many syncs. Opening the window and creating segments of the log
+/// can take that long, which is no overload.
+const GRACE_SYNCS: u32 = 25;
+
+/// The time by which a slow disk lengthens the wait of a write for admission.
+const DISK_GRACE_MAX: Duration = Duration::from_secs(10);
+
+/// From this much work for each operation on, a write's work is mostly bytes.
+const LARGE_VALUE_WORK: usize = 8;
 
 /// Bytes that are as much work as one more put.
 const WORK_BYTES: usize = 1 << 10;
@@ -34,6 +44,7 @@ fn space_max() -> usize {
 pub struct Cost {
     work: u32,
     space: u32,
+    kind: WorkKind,
 }
 
 impl Cost {
@@ -49,8 +60,10 @@ impl Cost {
             Op::Txn(txn) => operations(txn),
             _ => 1,
         };
-        let work = (count + bytes / WORK_BYTES) as u32;
-        Cost { work, space: work.div_ceil(WORK_PER_SPACE) }
+        let work = count + bytes / WORK_BYTES;
+        let kind = if work >= count * LARGE_VALUE_WORK { WorkKind::Bytes } else { WorkKind::Operations };
+        let work = work as u32;
+        Cost { work, space: work.div_ceil(WORK_PER_SPACE), kind }
     }
 }
 
@@ -68,7 +81,7 @@ pub struct Admission<T> {
     /// The number of writes in flight, and their work.
     count: usize,
     work: usize,
-    probe: Probe,
+    probe: Option<Probe>,
     queue: FairQueue<(T, Cost, Instant)>,
     waiting: usize,
     /// Whether a write has waited for [`STANDING_WAIT`] since the queue was last empty.
@@ -78,19 +91,20 @@ pub struct Admission<T> {
 /// The write whose latency is being measured: one in each round trip, so that few writes read the clock.
 struct Probe {
     since: Instant,
+    /// The work that was in flight before it.
     ahead: usize,
-    /// Completions until its own; 0 if nothing is being measured.
+    cost: Cost,
+    /// Completions until its own, which is included.
     left: usize,
 }
 
 impl<T> Default for Admission<T> {
     fn default() -> Self {
-        let probe = Probe { since: Instant::now(), ahead: 0, left: 0 };
         Admission {
             window: Window::default(),
             count: 0,
             work: 0,
-            probe,
+            probe: None,
             queue: FairQueue::default(),
             waiting: 0,
             is_standing: false,
@@ -114,20 +128,33 @@ impl<T> Admission<T> {
     /// Counts a write as in flight.
     pub fn enter(&mut self, cost: Cost) {
         self.count += 1;
-        if self.probe.left == 0 {
-            self.probe = Probe { since: Instant::now(), ahead: self.work, left: self.count };
-        }
         self.work += cost.work as usize;
+        // Of several writes that leave the queue together, only the last one waits for the whole window.
+        let is_last = self.queue.is_empty() || self.work >= self.window.size();
+        if self.probe.is_none() && is_last {
+            let ahead = self.work - cost.work as usize;
+            self.probe = Some(Probe { since: Instant::now(), ahead, cost, left: self.count });
+        }
     }
 
-    /// Counts a write as completed. Call [`Admission::decide`] next.
-    pub fn leave(&mut self, cost: Cost) {
+    /// Counts a write as completed. `sync_time` returns how long this member's syncs take at present. Call
+    /// [`Admission::decide`] next.
+    pub fn leave(&mut self, cost: Cost, sync_time: impl FnOnce() -> Duration) {
         self.count -= 1;
         self.work -= cost.work as usize;
-        if self.probe.left == 1 {
-            self.window.observe(self.probe.ahead, self.probe.since.elapsed());
+        let Some(probe) = &mut self.probe else { return };
+        probe.left -= 1;
+        if probe.left > 0 {
+            return;
         }
-        self.probe.left = self.probe.left.saturating_sub(1);
+        self.window.observe(&Sample {
+            ahead: probe.ahead,
+            work: probe.cost.work as usize,
+            kind: probe.cost.kind,
+            latency: probe.since.elapsed(),
+            sync_time: sync_time(),
+        });
+        self.probe = None;
     }
 
     /// Queues a write. Call [`Admission::decide`] next.
@@ -144,7 +171,8 @@ impl<T> Admission<T> {
         while self.work < self.window.size() {
             let (write, cost, since) = self.queue.pop()?;
             self.waiting -= 1;
-            let waited = since.elapsed();
+            let grace = DISK_GRACE_MAX.min(GRACE_SYNCS * self.window.disk_delay());
+            let waited = since.elapsed().saturating_sub(grace);
             self.is_standing = (self.is_standing || waited > STANDING_WAIT) && !self.queue.is_empty();
             if is_gone(&write) {
                 continue;
@@ -199,7 +227,7 @@ mod tests {
         assert!(admission.refuses(|| flow(1)) && !admission.refuses(|| flow(2)));
         admission.wait(flow(2), small, "quiet");
         assert!(matches!(admission.decide(|_| false), Some(Decision::Refuse("flood"))));
-        admission.leave(large);
+        admission.leave(large, || Duration::ZERO);
         assert!(matches!(admission.decide(|_| false), Some(Decision::Admit("quiet", _))));
         assert!(admission.decide(|_| true).is_none());
         assert_eq!((admission.in_flight(), admission.waiting()), (1, 0));

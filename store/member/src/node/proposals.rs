@@ -2,6 +2,7 @@
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -61,7 +62,7 @@ impl Proposals {
     pub(super) fn complete(&self, engine: &Engine<Proposal>, proposal: Proposal, outcome: Outcome) {
         proposal.waiter.complete(outcome);
         let mut admission = self.admission.lock();
-        admission.leave(proposal.cost);
+        admission.leave(proposal.cost, || sync_time(engine));
         self.dispatch(engine, &mut admission);
     }
 
@@ -80,6 +81,10 @@ impl Proposals {
     }
 }
 
+fn sync_time(engine: &Engine<Proposal>) -> Duration {
+    Duration::from_micros(engine.disk_numbers().sync_micros.load(Relaxed))
+}
+
 fn propose(
     engine: &Engine<Proposal>,
     admission: &mut Admission<(Bytes, Waiter)>,
@@ -87,7 +92,7 @@ fn propose(
     proposal: Proposal,
 ) {
     if let Err(Proposal { waiter, cost }) = engine.propose(payload, proposal) {
-        admission.leave(cost);
+        admission.leave(cost, || sync_time(engine));
         waiter.complete(Err(Failure::Stopped));
     }
 }
