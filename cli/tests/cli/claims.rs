@@ -50,13 +50,16 @@ fn number(value: &serde_json::Value) -> f64 {
     value.as_f64().expect("a number")
 }
 
-/// One protocol at every level, with a row in which the network is there twice.
+/// One protocol at every level. With a second network it loses nothing, but only if its members switch.
 #[test]
 fn cap_gives_something_up() {
     let told = holds(&["cap", "--protocol", "raft", "--members", "5"]);
     let rows = told["data"]["rows"].as_array().expect("rows");
     let weakened: Vec<&str> = rows.iter().filter_map(|row| row["weakened"].as_str()).collect();
-    assert_eq!(weakened, ["availability", "availability", "availability", "availability", "partition"]);
+    assert_eq!(weakened[..4], ["availability"; 4]);
+    assert_eq!(weakened[4..], ["partition", "availability"]);
+    // Both directions of the seven pairs of members on different sides.
+    assert!(rows[4]["switches"] == 14 && rows[5]["switches"] == 0, "{}", rows[4]["switches"]);
     assert!(rows.iter().all(|row| row["lost"] == 0));
 }
 
@@ -69,7 +72,7 @@ fn cap_judges_the_final_reads() {
     for row in rows {
         assert_eq!(row["linearizable"], row["lost"] == 0, "{}, {}", row["protocol"], row["reading"]);
     }
-    assert!(found(&told).contains("0 give up availability, 0 consistency and 4 both"), "{}", found(&told));
+    assert!(found(&told).contains("0 consistency and 5 both"), "{}", found(&told));
 }
 
 /// The schedules are loops in which everybody hears something, and the coin takes the rounds that it should.
@@ -127,10 +130,8 @@ fn the_window_is_the_worst_lag() {
     let runs = told["data"].as_array().expect("runs");
     let rows = runs.iter().flat_map(|run| run["rows"].as_array().expect("rows"));
     let worst = rows.map(|row| number(&row["staleness"]["behind_ms"][3])).fold(0.0, f64::max);
-    assert!(
-        runs.iter().all(|run| number(&run["settled_ms"]) < worst),
-        "earlier writes took longer than the last"
-    );
+    let [healthy, faulty] = [0, 1].map(|run| number(&runs[run]["settled_ms"]));
+    assert!(faulty > healthy && runs[1]["cuts"] == 4, "the last cut delays the convergence: {faulty} ms");
     assert!(found(&told).starts_with(&format!("reads were up to {worst:.0} ms behind")), "{}", found(&told));
     assert!(found(&told).ends_with("No linearizable read was stale."));
     let told = holds(&["window", "--seconds", "1", "--protocol", "causal"]);

@@ -71,6 +71,9 @@ impl Reading {
     }
 }
 
+/// The heartbeat interval among the usual options.
+pub(crate) const HEARTBEAT: Duration = Duration::from_millis(50);
+
 /// The same pace and roomy limits for everybody: what differs is the protocol.
 const USUAL: [(&str, &str); 31] = [
     ("election_timeout", "300ms"),

@@ -16,6 +16,7 @@
 
 pub mod cap;
 mod command;
+mod crossings;
 pub mod flp;
 pub mod lab;
 pub mod nines;

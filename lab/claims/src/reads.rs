@@ -13,6 +13,7 @@ use synod_core::{NodeId, Rng, Time};
 use synod_store_sim::store::{Answer, Ask, Said};
 use synod_store_sim::store::{Ended, Record};
 
+use crate::crossings::{self, Isolation};
 use crate::lab::{
     self, Agenda, Consistency, Reading, RunOptionsError, Simulator, World, is_answered, quantile,
 };
@@ -123,6 +124,10 @@ pub struct Seen {
     pub rows: Vec<Row>,
     /// Writes that were acknowledged.
     pub writes: usize,
+    /// How often a replica was cut off.
+    pub cuts: usize,
+    /// Reads that saw a write from across a cut while it lasted. There are none if the cuts took effect.
+    pub crossings: usize,
     /// How the replicas stood to one another when all was over.
     #[serde(flatten)]
     pub end: Settled,
@@ -188,10 +193,12 @@ pub fn run(
     }
     let mut numbers = vec![0u64; KEYS as usize];
     let mut places: Vec<(usize, usize)> = Vec::new();
-    // Four times a random replica is cut off, for a third of the time in all.
+    // Four times a random replica is cut off, for a third of the time in all. The last cut lasts until the last write, so that
+    // the time to converge includes catching up.
     let spell = lasts / 12;
-    let mut next_spell = start + spell;
+    let mut next_spell = start + spell * 2;
     let mut away = None;
+    let mut isolations = Vec::new();
     loop {
         let stop = if weather == Weather::Rough { next_spell.min(end) } else { end };
         let due = agenda.next(&mut world, stop, |client, record| {
@@ -212,6 +219,7 @@ pub fn run(
                     .filter(|id| *id != alone)
                     .for_each(|id| world.part(alone, id));
                 away = Some(alone);
+                isolations.push(Isolation { alone, during: world.now()..next_spell });
             }
             continue;
         };
@@ -246,6 +254,8 @@ pub fn run(
         weather,
         rows: rows(name, readings, &told),
         writes: written(&records).len(),
+        cuts: isolations.len(),
+        crossings: crossings::count_all(&records, &isolations),
         end: Settled::new(agree, settled),
     })
 }

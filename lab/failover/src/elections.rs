@@ -112,8 +112,8 @@ impl Stress<'_> {
         workload.end_warm_up();
 
         let spin = |_| Process::spawn(Command::new(std::env::current_exe()?).arg("spin"));
-        let _busy: Vec<Process> = (0..self.busy_processes).map(spin).collect::<Result<_, _>>()?;
-        let mut load = None;
+        let mut busy: Vec<Process> = (0..self.busy_processes).map(spin).collect::<Result<_, _>>()?;
+        let mut load: Option<LoadResult> = None;
         if let Some(generator) = self.generator {
             workload.start_compactions()?;
             load = Some(self.saturate(generator, &cluster)?);
@@ -122,6 +122,19 @@ impl Stress<'_> {
         }
 
         let outcome = workload.verify()?;
+        // Without its stress, a run would have no elections for the wrong reason.
+        ensure!(
+            busy.iter_mut().all(|process| process.exit_status().is_none()),
+            "a busy process exited early"
+        );
+        ensure!(load.as_ref().is_none_or(|load| load.succeeded > 0), "no request of the load succeeded");
+        if let Some(Latency { delay, jitter }) = self.relays {
+            let round_trip_ms = (delay - jitter).as_secs_f64() * 2e3;
+            ensure!(
+                outcome.waits.longest_wait_ms >= round_trip_ms,
+                "no request took as long as the added delay"
+            );
+        }
         let elections = Leader::wait_for(&cluster)?.term - leader.term;
         let mut details = json!({"store": store.name, "elections": elections});
         let mut requests = outcome.waits.requests;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use serde_json::json;
@@ -69,22 +69,24 @@ impl Fault {
         }
     }
 
-    /// The fault is in effect for as long as `during` runs.
+    /// The fault is in effect for as long as `during` runs. Fails if it has had no effect.
     fn inject(self, leader: &Member, during: impl FnOnce() -> Result<()>) -> Result<()> {
         match self {
             Fault::Kill => {
-                leader.kill();
+                ensure!(leader.kill(), "the leader was not running when it was to be killed");
                 during()?;
                 leader.start()?;
             }
             Fault::Pause => {
                 leader.pause();
                 during()?;
+                ensure!(leader.status().is_err(), "the paused leader still answers");
                 leader.resume();
             }
             Fault::Disk => {
-                let _hanging = leader.slow_disk(Duration::from_secs(60))?;
+                let hanging = leader.slow_disk(Duration::from_secs(60))?;
                 during()?;
+                ensure!(hanging.has_delayed_a_sync(), "no sync of the leader was delayed");
             }
         }
         Ok(())

@@ -22,6 +22,8 @@ use crate::wait::wait_for;
 
 /// The flags of a member that joins a running cluster.
 const JOINING: &[&str] = &["--initial-cluster-state=existing"];
+/// The relays know a member's port on the second network by the member's number plus this.
+const SECOND_NETWORK: usize = 1 << 16;
 const NO_PORTS: &str = "cannot open ports for the members";
 
 /// The settings of a new [`Cluster`].
@@ -31,6 +33,7 @@ pub struct Builder {
     count: usize,
     tls: Tls,
     latency: Option<Latency>,
+    has_second_network: bool,
     directory: Option<PathBuf>,
     logs: Option<PathBuf>,
     name_prefix: String,
@@ -45,6 +48,13 @@ impl Builder {
     /// Puts a relay in front of each peer port, which cuts need. It works on Linux only.
     pub fn relayed(self, latency: Latency) -> Builder {
         Builder { latency: Some(latency), ..self }
+    }
+
+    /// Gives each [relayed](Builder::relayed) member a second peer URL, with a relay of its own. That network is cut
+    /// until the first [`Cluster::heal`] or other change of the cuts, so that all members begin on the first network.
+    /// Later cuts affect only the first network.
+    pub fn second_network(self) -> Builder {
+        Builder { has_second_network: true, ..self }
     }
 
     /// Keeps the members' data below this directory, which is not deleted, instead of a temporary one.
@@ -86,6 +96,7 @@ impl Builder {
             members: Mutex::default(),
             ports: Mutex::default(),
             network: network.map(Arc::new),
+            has_second_network: self.has_second_network,
             security: Security::create(self.tls, &directory.join("tls"))?,
             program: self.program,
             name_prefix: self.name_prefix,
@@ -100,6 +111,11 @@ impl Builder {
         let members = cluster.members();
         for member in &members {
             cluster.set_flags(member, &members, &[]);
+        }
+        if cluster.has_second_network {
+            let numbers = 0..members.len();
+            let links_from = |from| numbers.clone().map(move |to| (from, to + SECOND_NETWORK));
+            cluster.set_cuts(numbers.clone().flat_map(links_from));
         }
         Ok(cluster)
     }
@@ -127,6 +143,7 @@ pub struct Cluster {
     /// Also those of replaced members, which the others may still dial.
     ports: Mutex<Vec<Port>>,
     network: Option<Arc<Network>>,
+    has_second_network: bool,
     security: Option<Security>,
     program: Program,
     name_prefix: String,
@@ -153,6 +170,7 @@ impl Cluster {
             count,
             tls: Tls::None,
             latency: None,
+            has_second_network: false,
             directory: None,
             logs: None,
             name_prefix: "m".to_owned(),
@@ -313,6 +331,11 @@ impl Cluster {
             Some(network) => network.add_relay(number, peer).context(NO_PORTS)?,
             None => peer,
         };
+        let mut peer_urls = vec![self.url(advertised)];
+        if self.has_second_network {
+            let relay = self.network().add_relay(number + SECOND_NETWORK, peer).context(NO_PORTS)?;
+            peer_urls.push(self.url(relay));
+        }
         if let Some(security) = &self.security {
             tls::register(&[client], HOST, &security.grpc);
         }
@@ -328,6 +351,7 @@ impl Cluster {
             peer,
             client_url: self.url(client),
             peer_url: self.url(advertised),
+            peer_urls,
             data: self.directory.join(name),
             log_file: self.logs.join(format!("{name}.log")),
             number,
@@ -351,14 +375,17 @@ impl Cluster {
     }
 
     fn set_flags(&self, member: &Member, all: &[Arc<Member>], extra: &[&str]) {
-        let peers: Vec<String> = all.iter().map(|peer| format!("{}={}", peer.name, peer.peer_url)).collect();
+        let mut peers = Vec::new();
+        for peer in all {
+            peers.extend(peer.peer_urls.iter().map(|url| format!("{}={url}", peer.name)));
+        }
         member.add_flags([
             format!("--name={}", member.name),
             format!("--data-dir={}", member.data.display()),
             format!("--listen-client-urls={}", member.client_url),
             format!("--advertise-client-urls={}", member.client_url),
             format!("--listen-peer-urls={}", self.url(member.peer)),
-            format!("--initial-advertise-peer-urls={}", member.peer_url),
+            format!("--initial-advertise-peer-urls={}", member.peer_urls.join(",")),
             format!("--initial-cluster={}", peers.join(",")),
         ]);
         member.add_flags(extra);

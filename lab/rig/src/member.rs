@@ -44,6 +44,8 @@ pub struct Member {
     pub data: PathBuf,
     /// The file with the standard output and error of all its processes.
     pub log_file: PathBuf,
+    /// `peer_url`, and its URL on the second network if there is one.
+    pub(crate) peer_urls: Vec<String>,
     pub(crate) number: usize,
     pub(crate) network: Option<Arc<Network>>,
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,

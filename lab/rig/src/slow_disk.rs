@@ -1,7 +1,7 @@
 //! A slow or hanging disk for an unchanged process: `strace` attaches to it, and delays its syncs.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -15,14 +15,18 @@ const SYNCS: &str = "fsync,fdatasync";
 /// Delays each sync of a process. Dropping it ends the fault, also for a sync that is waiting.
 pub struct SlowDisk {
     _tracer: Process,
+    /// The file in which `strace` lists the syncs, each as soon as it begins.
+    trace: PathBuf,
 }
 
 impl SlowDisk {
     /// Returns when the fault is in effect. `strace` writes its errors to `log`.
     pub(crate) fn attach(pid: u32, delay: Duration, log: &Path) -> Result<SlowDisk> {
+        let trace = log.with_extension("syncs");
         let mut strace = Command::new("strace");
         strace
-            .args(["-f", "-qq", "--output=/dev/null"])
+            .args(["-f", "-qq"])
+            .arg(format!("--output={}", trace.display()))
             .arg(format!("--attach={pid}"))
             .arg(format!("--trace={SYNCS}"))
             .arg(format!("--inject={SYNCS}:delay_enter={}us", delay.as_micros()));
@@ -33,7 +37,13 @@ impl SlowDisk {
             "strace cannot attach (see kernel.yama.ptrace_scope): {}",
             log_tail(log, 5)
         );
-        Ok(SlowDisk { _tracer: tracer })
+        Ok(SlowDisk { _tracer: tracer, trace })
+    }
+
+    /// Whether the process has begun a sync since the fault did. Otherwise the fault has had no effect.
+    #[must_use]
+    pub fn has_delayed_a_sync(&self) -> bool {
+        fs::read_to_string(&self.trace).is_ok_and(|trace| trace.contains("sync("))
     }
 }
 

@@ -62,6 +62,7 @@ experiment! {
         fn decided() -> usize;
         fn violation() -> Option<&Violation>;
         fn events_handled() -> u64;
+        fn faults_injected() -> u64;
         fn acknowledged(at: NodeId) -> (usize, usize);
         fn stopped(id: NodeId) -> Option<&str>;
         fn disk(id: NodeId) -> &SimDisk;

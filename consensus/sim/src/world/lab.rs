@@ -66,6 +66,12 @@ impl<F: Family, S: Subject> World<F, S> {
         self.counts.events
     }
 
+    /// The number of the plan's faults that have been injected. Those of the manual controls do not count.
+    #[must_use]
+    pub fn faults_injected(&self) -> u64 {
+        self.counts.faults.values().sum()
+    }
+
     /// Runs the liveness phase and all checks: the second half of [`World::run`].
     #[must_use]
     pub fn judge(self) -> super::Outcome<S> {

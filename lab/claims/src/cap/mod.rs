@@ -5,6 +5,9 @@
 //! asking within their part; then the network heals. What is measured is who was answered and how fast, which level the checker finds in the
 //! answers, and what of the acknowledged writes is gone in the end.
 
+mod switching;
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -12,9 +15,11 @@ use synod_core::{NodeId, Rng, Time};
 use synod_store_sim::store::Record;
 use synod_store_sim::store::{Ask, SCRAP_KEYS};
 
+use crate::crossings;
 use crate::lab::{
     self, Agenda, Consistency, Reading, RunOptionsError, Simulator, World, is_answered, quantile, took,
 };
+use switching::Switching;
 
 /// Where a client is while the network is apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -100,7 +105,7 @@ pub enum Weakened {
     Availability,
     /// All got answers, and these are not linearizable.
     Consistency,
-    /// Neither, because the network did not fall apart: it was there twice.
+    /// Neither, because the members switched to a second network, so the partition did not separate them.
     Partition,
     /// Neither, although the network fell apart: the claim is wrong.
     Nothing,
@@ -129,6 +134,10 @@ pub struct Row {
     pub times_ms: [f64; 3],
     /// A property of the protocol that broke, if one did.
     pub violation: Option<String>,
+    /// How many connections between members moved to the second network.
+    pub switches: u64,
+    /// Why the run does not show what the row is meant to show, if it does not.
+    pub flaw: Option<String>,
 }
 
 /// What became of writes that were acknowledged, each of a key of its own.
@@ -150,7 +159,7 @@ impl Row {
     /// Whether the claim stands, and the protocol kept its own promises.
     #[must_use]
     pub fn holds(&self) -> bool {
-        self.weakened != Weakened::Nothing && self.violation.is_none()
+        self.weakened != Weakened::Nothing && self.violation.is_none() && self.flaw.is_none()
     }
 }
 
@@ -176,8 +185,22 @@ pub struct Trial<'a> {
 pub enum Networks {
     /// One.
     One,
-    /// Two, and one carries on.
+    /// Two, and the members switch to the one that is intact.
     Two,
+    /// Two, but the members do not probe them. This is the control for [`Networks::Two`].
+    TwoWithoutSwitching,
+}
+
+impl Networks {
+    /// The name of a protocol's row with these networks.
+    #[must_use]
+    pub fn row_name(self, protocol: &str) -> String {
+        match self {
+            Networks::One => protocol.to_owned(),
+            Networks::Two => format!("{protocol}, two networks"),
+            Networks::TwoWithoutSwitching => format!("{protocol}, two networks, no switching"),
+        }
+    }
 }
 
 /// Clients for each member.
@@ -230,23 +253,35 @@ pub fn run(simulator: &dyn Simulator, trial: &Trial<'_>) -> Result<Row, RunOptio
     let (mut values, mut receipts) = (1u64 << 40, 0u64);
     let mut asked: Vec<(usize, usize)> = Vec::new();
     let mut is_apart = false;
+    let mut switching: Option<Switching> = None;
     loop {
-        let stop = if world.now() < cut {
+        let phase_end = if world.now() < cut {
             cut
         } else if world.now() < heal {
             heal
         } else {
             end
         };
+        let probes = switching.as_ref().and_then(Switching::next_round).filter(|at| *at < phase_end);
+        let stop = probes.unwrap_or(phase_end);
         let think = |rng: &mut Rng| rng.span(unit / 40, unit / 8);
         let due = agenda.next(&mut world, stop, |_, record| Some(record.completed + think(&mut rng)));
         let Some(client) = due else {
             if world.violation().is_some() || world.now() >= end {
                 break;
             }
+            if let Some(switching) = &mut switching
+                && probes.is_some()
+            {
+                switching.run_round(&mut world);
+                continue;
+            }
             is_apart = world.now() < heal;
-            if is_apart && trial.networks == Networks::One {
-                part(&mut world, &sides);
+            if is_apart {
+                let cuts = part(&mut world, &sides);
+                if trial.networks == Networks::Two {
+                    switching = Some(Switching::new(&cuts, lab::HEARTBEAT, cut));
+                }
             } else {
                 world.heal_links();
             }
@@ -282,8 +317,9 @@ pub fn run(simulator: &dyn Simulator, trial: &Trial<'_>) -> Result<Row, RunOptio
         name: trial.name.to_owned(),
         reading: trial.reading,
         networks: trial.networks,
+        switches: switching.map_or(0, |switching| switching.switches),
         sides: (
-            sides.iter().map(|(_, side)| *side).collect(),
+            sides.iter().copied().collect::<BTreeMap<_, _>>().into_values().collect(),
             clients.iter().map(|client| client.side).collect(),
         ),
         asked: asked.iter().map(|(client, place)| (*client, at_end[*place])).collect(),
@@ -301,7 +337,9 @@ pub(crate) struct Played {
     pub(crate) name: String,
     pub(crate) reading: Reading,
     pub(crate) networks: Networks,
-    /// Each member's side, and each client's.
+    /// How many connections moved to the second network.
+    pub(crate) switches: u64,
+    /// Each member's side in the order of their IDs, and each client's.
     pub(crate) sides: (Vec<Side>, Vec<Side>),
     /// What clients asked, with their places, in the order of each.
     pub(crate) asked: Vec<(usize, Record)>,
@@ -366,10 +404,50 @@ impl Played {
             weakened,
             times_ms: [ms(cut), ms(heal), ms(end)],
             violation: self.violation.clone(),
+            switches: self.switches,
+            flaw: self.flaw(&sides),
             sides,
         }
     }
+
+    /// Why the run proves nothing. A cluster that never worked would "give up availability", and one whose links were
+    /// never cut would keep everything.
+    fn flaw(&self, sides: &[OnSide]) -> Option<String> {
+        let [_, cut, heal, _] = self.times;
+        let was_written = |(_, record): &(usize, Record)| {
+            matches!(record.ask, Ask::Put { .. }) && record.invoked < cut && is_answered(record)
+        };
+        if !self.asked.iter().any(was_written) {
+            return Some("no write succeeded before the partition".to_owned());
+        }
+        if let Some(idle) = sides.iter().find(|side| side.reads.asked == 0 || side.writes.asked == 0) {
+            let side = idle.side.name();
+            return Some(format!("the side \"{side}\" got no read or no write during the partition"));
+        }
+        if self.networks == Networks::Two {
+            if self.switches == 0 {
+                return Some("no member switched to the second network".to_owned());
+            }
+            // Requests in flight are lost with the first network, and not every protocol can retry them.
+            let switched = cut + SWITCH_MAX..heal - self.patience;
+            let has_failed =
+                |(_, record): &(usize, Record)| switched.contains(&record.invoked) && !is_answered(record);
+            return self
+                .asked
+                .iter()
+                .any(has_failed)
+                .then(|| "requests failed although the second network worked".to_owned());
+        }
+        let (members, _) = &self.sides;
+        let crossed = crossings::count(&self.records, &(cut..heal), |id| members[id.0 as usize - 1]);
+        (crossed > 0)
+            .then(|| format!("the partition did not hold: {crossed} reads saw writes of another side"))
+    }
 }
+
+/// With two networks, every request that begins this long after the partition must succeed. It is the server's shortest
+/// failure timeout.
+const SWITCH_MAX: Duration = Duration::from_millis(300);
 
 /// A side that answers fewer is not available.
 const SERVED: f64 = 0.999;
@@ -390,12 +468,16 @@ fn sides(world: &World, nodes: u64) -> Vec<(NodeId, Side)> {
     all.into_iter().enumerate().map(|(place, id)| (id, side(place))).collect()
 }
 
-fn part(world: &mut World, sides: &[(NodeId, Side)]) {
-    for (place, (one, here)) in sides.iter().enumerate() {
-        for (other, _) in sides[place + 1..].iter().filter(|(_, there)| there != here) {
-            world.part(*one, *other);
+/// Cuts all links between different sides, and returns them.
+fn part(world: &mut World, sides: &[(NodeId, Side)]) -> Vec<(NodeId, NodeId)> {
+    let mut cuts = Vec::new();
+    for (from, here) in sides {
+        for (to, _) in sides.iter().filter(|(_, there)| there != here) {
+            world.part_one_way(*from, *to);
+            cuts.push((*from, *to));
         }
     }
+    cuts
 }
 
 /// What was in progress in each slice of the run, and how much of that was answered.

@@ -98,15 +98,14 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
     for it in &chosen {
         plan.extend(it.readings.iter().map(|reading| (*it, *reading, Networks::One)));
     }
-    plan.push((chosen[0], chosen[0].readings[0], Networks::Two));
+    for networks in [Networks::Two, Networks::TwoWithoutSwitching] {
+        plan.push((chosen[0], chosen[0].readings[0], networks));
+    }
     options.common.announce(&CLAIM);
     let mut rows = Vec::new();
     for (done, (it, reading, networks)) in plan.iter().enumerate() {
         progress::step(done, plan.len(), it.name);
-        let name = match networks {
-            Networks::One => it.name.to_owned(),
-            Networks::Two => format!("{}, two networks", it.name),
-        };
+        let name = networks.row_name(it.name);
         let (seed, nodes) = (options.common.seed, options.members);
         let trial = Trial { name: &name, seed, nodes, set: it.set, reading: *reading, networks: *networks };
         rows.push(cap::run(it.simulator, &trial)?);
@@ -129,25 +128,30 @@ fn real(options: &Options) -> anyhow::Result<Sheet> {
         Some(name) => vec![name],
         None => vec!["raft", "causal"],
     };
-    for name in protocols {
+    for (place, name) in protocols.into_iter().enumerate() {
         let readings: &[Reading] = match name {
             "causal" => &[Reading::Causal],
             "pow" => &[Reading::Eventual],
             _ => &[Reading::Linearizable, Reading::Eventual],
         };
-        plan.extend(readings.iter().map(|reading| (programs::synod(name), *reading)));
+        let program = programs::synod(name)?;
+        plan.extend(readings.iter().map(|reading| (program.clone(), *reading, Networks::One)));
+        if place == 0 {
+            plan.push((program, readings[0], Networks::Two));
+        }
     }
     if let Some(path) = &options.etcd {
         let etcd = programs::etcd(path)?;
-        plan.extend([Reading::Linearizable, Reading::Eventual].map(|reading| (Ok(etcd.clone()), reading)));
+        plan.extend(
+            [Reading::Linearizable, Reading::Eventual].map(|reading| (etcd.clone(), reading, Networks::One)),
+        );
     }
     options.common.announce(&CLAIM);
     let mut rows = Vec::new();
     let _supervisor = Supervisor::install()?;
-    for (done, (program, reading)) in plan.iter().enumerate() {
-        let program = program.as_ref().map_err(|error| anyhow::anyhow!("{error:#}"))?;
+    for (done, (program, reading, networks)) in plan.iter().enumerate() {
         progress::step(done, plan.len(), &format!("{}, {} reads", program.name, reading.name()));
-        rows.push(partition::run(program, *reading, options.common.seed)?);
+        rows.push(partition::run(program, *reading, *networks, options.common.seed)?);
     }
     progress::step(plan.len(), plan.len(), "rows");
     Ok(sheet(options, &rows))
@@ -225,23 +229,40 @@ fn sheet(options: &Options, rows: &[Row]) -> Sheet {
         claim: CLAIM,
         verdict: if broken.is_empty() { Ok(found) } else { Err(broken.join("; ")) },
         tables: vec![table],
-        notes: vec![format!(
-            "{members} {kind} members are partitioned into groups of {}, {} (with the leader) and {}; then the \
+        notes: vec![
+            format!(
+                "{members} {kind} members are partitioned into groups of {}, {} (with the leader) and {}; then the \
              network heals. Cells show the share of reads and writes answered during the partition. \
              The median is that of the fastest side. The observed level is the checker's verdict on the whole run, \
               including final local reads once the healed cluster is quiet. \
              Lost writes are {lost}. PBFT needs more than two thirds of the members.",
-            sizes[0], sizes[1], sizes[2]
-        )],
+                sizes[0], sizes[1], sizes[2]
+            ),
+            networks_note(options, rows),
+        ],
         picture: picture(rows),
         command,
         data: json!({ "rows": rows }),
     }
 }
 
+/// Explains the rows with two networks, and how all rows prove their fault.
+fn networks_note(options: &Options, rows: &[Row]) -> String {
+    let switches: u64 = rows.iter().map(|row| row.switches).sum();
+    let method = if options.real {
+        "Each member has a peer URL on each network."
+    } else {
+        "The probes are modelled, and judged by the server's code. The control row has no probes."
+    };
+    format!(
+        "With two networks, the same partition hits the one in use, and {switches} connections switched to the other. \
+         {method} All other rows fail if a read sees a write from across the partition."
+    )
+}
+
 fn complaint(row: &Row) -> String {
-    let what =
-        row.violation.as_deref().unwrap_or("every request was answered, and the checker found no stale read");
+    let problem = row.violation.as_deref().or(row.flaw.as_deref());
+    let what = problem.unwrap_or("every request was answered, and the checker found no stale read");
     format!("{} with {} reads: {what}", row.protocol, row.reading.name())
 }
 
@@ -250,7 +271,7 @@ fn gives_up(row: &Row) -> &'static str {
         Weakened::Availability if row.gives_up_both() => "both",
         Weakened::Availability => "availability",
         Weakened::Consistency => "consistency",
-        Weakened::Partition => "nothing: no partition",
+        Weakened::Partition => "nothing: switched networks",
         Weakened::Nothing => "NOTHING",
     }
 }

@@ -97,6 +97,9 @@ fn sheet(
                 continue;
             }
         };
+        if lasso.heard.len() < lasso.inputs.len() {
+            wrong.push(format!("{name}: a process receives nothing in the loop, as if it had crashed"));
+        }
         let heard: Vec<String> = lasso.heard.values().map(ToString::to_string).collect();
         schedules.row([
             (*name).to_owned(),
@@ -150,7 +153,9 @@ fn sheet(
             ballots(duel.led),
         ]);
     }
-    if duels.first().is_some_and(|duel| duel.eager.is_some() || duel.patient[1] > 0 || duel.led.is_none()) {
+    let lacks_contrast = |duel: &Duel| duel.eager.is_some() || duel.ballots.is_none() || duel.led.is_none();
+    // Against the longer delays, a few runs may need more ballots than are tried.
+    if duels.iter().any(lacks_contrast) || duels.first().is_some_and(|duel| duel.patient[1] > 0) {
         wrong.push("random backoff made no difference, or a leader did not decide".to_owned());
     }
     let verdict = if wrong.is_empty() {

@@ -104,7 +104,9 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
     }
     progress::step(lived.len(), count as usize, "years");
     let (up, success) = (year::up(&lived, seed), year::success(&lived, seed));
-    let violation = lived.iter().zip(seed..).find_map(|(year, seed)| Some((seed, year.violation.as_ref()?)));
+    // A year ends at its violation, and the rest of it would count as uptime.
+    let mut all_years = lived.iter().zip(seed..).chain(timed_out.iter().zip(seed..));
+    let violation = all_years.find_map(|(year, seed)| Some((seed, year.violation.as_ref()?)));
     let mean =
         |seconds: fn(&LongRunResult) -> f64| duration(lived.iter().map(seconds).sum::<f64>() / count as f64);
     let verdict = match violation {

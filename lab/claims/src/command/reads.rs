@@ -132,12 +132,25 @@ fn lasts(seconds: u64) -> anyhow::Result<Duration> {
     Ok(Duration::from_secs(seconds))
 }
 
-/// Without an acknowledged write no read is stale, and there is nothing to converge on.
-fn require_writes(seen: &Seen) -> anyhow::Result<()> {
+/// Refuses a run that proves nothing: without writes or reads no read is stale, and a faulty network must have had its cuts.
+fn require_evidence(seen: &Seen) -> anyhow::Result<()> {
     anyhow::ensure!(
         seen.writes > 0,
         "{}: no write was acknowledged during the run; raise --seconds",
         seen.protocol
+    );
+    let protocol = &seen.protocol;
+    if let Some(row) = seen.rows.iter().find(|row| row.staleness.reads == 0) {
+        anyhow::bail!(
+            "{protocol}: no {} read was answered during the run; raise --seconds",
+            row.reading.name()
+        );
+    }
+    anyhow::ensure!(seen.weather == Weather::Quiet || seen.cuts > 0, "{protocol}: no replica was cut off");
+    anyhow::ensure!(
+        seen.crossings == 0,
+        "{protocol}: the cuts did not hold: {} reads saw writes from the other side",
+        seen.crossings
     );
     Ok(())
 }
@@ -151,7 +164,7 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
     options.common.announce(&AGREEMENT);
     progress::step(0, 1, name);
     let seen = reads::run(subject.simulator, name, seed, Weather::Rough, lasts, subject.flags)?;
-    require_writes(&seen)?;
+    require_evidence(&seen)?;
     let mut table = Table::new(
         "",
         &["requested level", "observed level", "reads", "stale", "backward", "worst lag", "violation"],
@@ -270,7 +283,7 @@ fn levels(common: &Common, operations: u64) -> anyhow::Result<Sheet> {
             judged.verdict.why.clone().unwrap_or_default(),
         ]);
     }
-    let wrong: Vec<String> = all
+    let mut wrong: Vec<String> = all
         .iter()
         .filter(|judged| !judged.is_as_promised())
         .map(|judged| {
@@ -282,6 +295,10 @@ fn levels(common: &Common, operations: u64) -> anyhow::Result<Sheet> {
             )
         })
         .collect();
+    for judged in all.iter().filter(|judged| !judged.had_every_fault()) {
+        let level = judged.reading.name();
+        wrong.push(format!("the run with {level} reads ended before each kind of fault; raise --operations"));
+    }
     Ok(Sheet {
         claim: LEVELS_HOLD,
         verdict: if wrong.is_empty() {
@@ -291,8 +308,8 @@ fn levels(common: &Common, operations: u64) -> anyhow::Result<Sheet> {
         },
         tables: vec![table],
         notes: vec![
-            "Three members, six writers with a key each, ten readers that use any member, and about one \
-         fault per second. A read's lag is the time since the first write that it missed was acknowledged."
+            "Three members, six writers with a key each, ten readers that use any member, and a fault about \
+         every two seconds. A read's lag is the time since the first write that it missed was acknowledged."
                 .to_owned(),
         ],
         picture: lags(&all),
@@ -334,7 +351,7 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
         }
     }
     progress::step(chosen.len(), chosen.len(), "protocols");
-    all.iter().try_for_each(require_writes)?;
+    all.iter().try_for_each(require_evidence)?;
     let mut table = Table::new(
         "Lag of reads",
         &["protocol", "network", "reads", "stale", "median", "90 %", "99 %", "worst", "last write converged"],
@@ -388,8 +405,9 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
             "A read's lag is the time since the first write that it missed was acknowledged, so the longest window \
              is at least the worst of these times. \
              The last column is about the last write only: from its acknowledgement until all replicas held the \
-              same data, with every link repaired. \
-             Faulty network: four times a random replica is isolated for a twelfth of the run."
+              same data. That includes what was left of the last cut. \
+             Faulty network: four times a random replica is isolated for a twelfth of the run, the last time \
+             until the end of the writes."
                 .to_owned(),
             if options.real { "Three real members on loopback, whose peer connections pass through proxies." } else { "Simulated members." }.to_owned(),
         ],

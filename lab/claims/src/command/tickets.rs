@@ -47,12 +47,17 @@ pub struct Options {
 /// An incorrect way must sell a seat twice within this many seeds.
 const WRONG_SEEDS: u64 = 1_000;
 
+/// Some seeds draw no fault, but among this many small shows at least one must have had one.
+const SHOWS_WITH_A_FAULT: u64 = 20;
+
 /// The results of one way: its large show and its small ones.
 struct Tried {
     way: Way,
     large: Option<Sold>,
     houses: u64,
     customers: u64,
+    /// The faults that were injected in the small shows.
+    faults: u64,
     /// The first seat that was sold twice.
     broken: Option<Sold>,
     violation: Option<String>,
@@ -64,7 +69,14 @@ impl Tried {
     }
 
     fn is_as_claimed(&self) -> bool {
-        self.violation.is_none() && self.oversold() != self.way.is_right()
+        self.violation.is_none() && self.oversold() != self.way.is_right() && !self.is_untested()
+    }
+
+    /// Whether a correct way sold no seat twice only because it sold nothing, or met no fault.
+    fn is_untested(&self) -> bool {
+        let sold_nothing = self.large.as_ref().is_none_or(|large| large.customers == 0);
+        let met_no_fault = self.houses >= SHOWS_WITH_A_FAULT && self.faults == 0;
+        self.way.is_right() && (sold_nothing || met_no_fault)
     }
 }
 
@@ -112,7 +124,8 @@ fn names() -> String {
 fn attempt(options: &Options, way: Way) -> anyhow::Result<Tried> {
     let first = options.common.seed;
     let houses = if way.is_right() { options.seeds } else { WRONG_SEEDS };
-    let mut tried = Tried { way, large: None, houses: 0, customers: 0, broken: None, violation: None };
+    let mut tried =
+        Tried { way, large: None, houses: 0, customers: 0, faults: 0, broken: None, violation: None };
     progress::step(0, houses as usize, &format!("{}: large show", way.name()));
     let lasts = Duration::from_millis(100) * u32::try_from(options.seats)?.max(40);
     let weather = Weather::Quiet;
@@ -125,6 +138,7 @@ fn attempt(options: &Options, way: Way) -> anyhow::Result<Tried> {
         let sold = sell(&Show { way, seed, seats: 40, sellers: 3, lasts, weather })?;
         tried.houses += 1;
         tried.customers += sold.customers;
+        tried.faults += sold.faults;
         if let Some(violation) = &sold.violation {
             tried.violation = Some(format!("seed {seed}: {violation}"));
         }
@@ -152,7 +166,9 @@ fn sheet(options: &Options, all: &[Tried]) -> Sheet {
             "seats",
             "tickets confirmed",
             "sold twice",
+            "pauses",
             "small shows",
+            "faults",
             "customers",
             "first seat sold twice",
         ],
@@ -165,14 +181,17 @@ fn sheet(options: &Options, all: &[Tried]) -> Sheet {
             large.map_or(0, |large| large.seats).to_string(),
             large.map_or(0, |large| large.customers).to_string(),
             large.map_or(0, |large| large.oversold).to_string(),
+            large.map_or(0, |large| large.pauses).to_string(),
             tried.houses.to_string(),
+            tried.faults.to_string(),
             tried.customers.to_string(),
             tried.broken.as_ref().map_or("none".to_owned(), |sold| format!("seed {}", sold.seed)),
         ]);
     }
     let mut tables = vec![table];
     let mut notes = vec![
-        "The only faults in the large show are paused sellers and clock drift. Small shows have 40 seats and random \
+        "The only faults in the large show are clock drift, and sellers that pause just before they send a request. \
+         Small shows have 40 seats and random \
          faults: crashes, power cuts, partitions, message loss and damaged disks."
             .to_owned(),
     ];
@@ -224,7 +243,8 @@ fn sheet(options: &Options, all: &[Tried]) -> Sheet {
         .map(|tried| {
             json!({
                 "way": tried.way, "right": tried.way.is_right(), "large": tried.large, "houses": tried.houses,
-                "customers": tried.customers, "first_sold_twice": tried.broken, "violation": tried.violation,
+                "faults": tried.faults, "customers": tried.customers,
+                "first_sold_twice": tried.broken, "violation": tried.violation,
             })
         })
         .collect();
@@ -254,6 +274,9 @@ fn ms(ms: f64) -> String {
 }
 
 fn complaint(tried: &Tried) -> String {
+    if tried.is_untested() && tried.violation.is_none() && !tried.oversold() {
+        return format!("{} sold nothing, or met no fault", tried.way.name());
+    }
     let name = tried.way.name();
     match &tried.violation {
         Some(violation) => format!("{name}: the store violated a guarantee: {violation}"),

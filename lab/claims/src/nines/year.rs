@@ -3,7 +3,7 @@
 //! Faults come at random moments of the year, each cause at its own rate. After each change the simulator runs until the cluster is in one of
 //! two steady states, and only then skips to the next change:
 //!
-//! - A majority is up and connected, and each of its members answers. The skipped time counts as uptime.
+//! - A majority is up and connected, each of its members answers, and no other does. The skipped time counts as uptime.
 //! - No majority is, and no member answers. The skipped time counts as downtime, and is reported separately.
 //!
 //! Every other outage is simulated to its end, and a cluster that reaches neither state is a violation. A pause is never skipped: it ends by the
@@ -108,7 +108,10 @@ impl Answers {
     fn is_steady(&self, quorum: Option<&[NodeId]>, changed: Time, now: Time) -> bool {
         let Some(members) = quorum else { return now.since(changed.max(self.latest())) >= STEADY };
         let answers = |id: &NodeId| now.since(self.last[id.0 as usize - 1]) <= LIMIT;
-        now.since(changed.max(self.recovered)) >= STEADY && members.iter().all(answers)
+        // A member that answers although it is down or cut off shows that its fault was not injected.
+        let matches_faults = |id: &NodeId| answers(id) == members.contains(id);
+        let all = lab::everybody(self.last.len() as u64);
+        now.since(changed.max(self.recovered)) >= STEADY && all.iter().all(matches_faults)
     }
 }
 
@@ -179,7 +182,7 @@ impl Year {
             }
             if now.since(began) > RECOVERY_MAX {
                 let what = if quorum.is_some() {
-                    "a majority is up and connected, but not all of its members answer"
+                    "a majority is up and connected, but one of its members is silent or a faulty member answers"
                 } else {
                     "members answer without a majority"
                 };
@@ -304,5 +307,7 @@ mod tests {
         answers.note(1, at(33_000));
         assert!(answers.is_steady(majority, at(0), at(33_000)));
         assert!(!answers.is_steady(None, at(0), at(33_000)));
+        answers.note(2, at(33_000));
+        assert!(!answers.is_steady(majority, at(0), at(33_000)), "the third member should be down");
     }
 }

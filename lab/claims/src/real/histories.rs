@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use serde::Serialize;
 use synod_check::verdict::Level;
 use synod_core::{Rng, Time};
@@ -58,6 +58,12 @@ pub struct Tight {
 }
 
 impl Judged {
+    /// Whether the run was long enough for a kill, a pause and a cut.
+    #[must_use]
+    pub fn had_every_fault(&self) -> bool {
+        self.faults.iter().all(|count| *count > 0)
+    }
+
     /// Whether the level is just what it promises to be.
     #[must_use]
     pub fn is_as_promised(&self) -> bool {
@@ -103,19 +109,24 @@ pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> R
             faults[kind] += 1;
             match kind {
                 0 => {
-                    cluster.member(member).kill();
+                    ensure!(cluster.member(member).kill(), "the member to kill was not running");
                     stage.wait(lasts / 4);
                     cluster.member(member).start()?;
                 }
                 1 => {
-                    cluster.member(member).pause();
+                    ensure!(cluster.member(member).pause(), "the member to pause was not running");
                     stage.wait(lasts);
                     cluster.member(member).resume();
                 }
                 _ => {
+                    let stalls = cluster.stalls();
                     cluster.isolate(member);
                     stage.wait(lasts);
                     cluster.heal();
+                    // A cut that held nothing back, as at the very end of the run, was no fault.
+                    if cluster.stalls() == stalls {
+                        faults[kind] -= 1;
+                    }
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use synod_core::Time;
 use synod_rig::Program;
 use synod_store_sim::store::Record;
@@ -22,8 +22,12 @@ const PATIENCE: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// When members cannot run, or somebody wants to stop.
-pub fn run(program: &Program, reading: Reading, seed: u64) -> Result<Row> {
-    let cluster = members::start(program, MEMBERS)?;
+pub fn run(program: &Program, reading: Reading, networks: Networks, seed: u64) -> Result<Row> {
+    let cluster = match networks {
+        Networks::One => members::start(program, MEMBERS)?,
+        Networks::Two => members::start_with_two_networks(program, MEMBERS)?,
+        Networks::TwoWithoutSwitching => bail!("real members always switch networks"),
+    };
     let part = |member: usize, writes: Option<u64>| Part {
         writes,
         reading,
@@ -34,6 +38,8 @@ pub fn run(program: &Program, reading: Reading, seed: u64) -> Result<Row> {
     let parts: Vec<Part> =
         (0..MEMBERS).flat_map(|member| [part(member, Some(member as u64)), part(member, None)]).collect();
     warm_up(program, &cluster, &parts, seed)?;
+    // This enables the second network, if there is one.
+    cluster.heal();
     let leader = cluster.leader().unwrap_or(0);
     let alone = (leader + 1) % MEMBERS;
     let side = |member: usize| match member {
@@ -44,13 +50,16 @@ pub fn run(program: &Program, reading: Reading, seed: u64) -> Result<Row> {
     let stage = Stage::new(MEMBERS as u64, u64::MAX, PATIENCE, seed);
     let start = stage.now();
     let (mut cut, mut heal) = (start, start);
+    let mut switches = 0;
     let told = play(program, &cluster, &stage, &parts, |stage| {
         stage.wait(PHASES[0]);
+        let switches_before = members::address_switches(&cluster)?;
         cluster.partition(side);
         cut = stage.now();
         stage.wait(PHASES[1]);
-        cluster.heal();
+        switches = members::address_switches(&cluster)? - switches_before;
         heal = stage.now();
+        cluster.heal();
         stage.wait(PHASES[2]);
         members::check_running(&cluster)
     })?;
@@ -61,9 +70,10 @@ pub fn run(program: &Program, reading: Reading, seed: u64) -> Result<Row> {
     let receipts = receipts(&records, heal, &last);
     records.extend(last);
     Ok(Played {
-        name: program.name.clone(),
+        name: networks.row_name(&program.name),
         reading,
-        networks: Networks::One,
+        networks,
+        switches,
         sides: (
             (0..MEMBERS).map(side).collect(),
             (0..MEMBERS).flat_map(|member| [side(member); 2]).collect(),

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use synod_core::{Rng, Time};
+use synod_core::{NodeId, Rng, Time};
 use synod_rig::{Cluster, Program};
 use synod_store_sim::store::Record;
 
 use super::http::{Answer, Client};
 use super::{Part, Stage, histories, members, name, play};
+use crate::crossings::{self, Isolation};
 use crate::lab::Reading;
 use crate::reads::{self, KEYS, READERS, Seen, Settled, Weather};
 
@@ -39,6 +40,7 @@ pub fn run(
     parts.extend(readings.iter().flat_map(|reading| vec![part(None, *reading, 3); READERS]));
     histories::warm_up(program, &cluster, &parts, seed)?;
     let stage = Stage::new(KEYS, u64::MAX, Duration::from_secs(2), seed);
+    let mut isolations = Vec::new();
     let mut told = play(program, &cluster, &stage, &parts, |stage| {
         // Four times a random member is cut off, for a third of the time in all.
         let (mut rng, spell) = (Rng::new(seed), lasts / 12);
@@ -48,7 +50,9 @@ pub fn run(
             if weather == Weather::Rough {
                 let alone = rng.below(MEMBERS as u64) as usize;
                 cluster.isolate(alone);
+                let cut = stage.now();
                 stage.wait(spell);
+                isolations.push(Isolation { alone: NodeId(1 + alone as u64), during: cut..stage.now() });
                 cluster.heal();
             }
         }
@@ -56,12 +60,14 @@ pub fn run(
     })?;
     told.sort_by_key(|(_, record)| record.invoked);
     let settled = settle(program, &cluster, &stage, &told);
-    let writes = reads::written(&told.iter().map(|(_, record)| *record).collect::<Vec<_>>());
+    let records: Vec<Record> = told.iter().map(|(_, record)| *record).collect();
     Ok(Seen {
         protocol: program.name.clone(),
         weather,
         rows: reads::rows(&program.name, readings, &told),
-        writes: writes.len(),
+        writes: reads::written(&records).len(),
+        cuts: isolations.len(),
+        crossings: crossings::count_all(&records, &isolations),
         end: Settled::new(settled.is_some(), settled),
     })
 }
@@ -81,7 +87,7 @@ fn settle(program: &Program, cluster: &Cluster, stage: &Stage, told: &[(usize, R
             (0..KEYS).map(ask).collect::<Vec<Answer>>()
         });
         let first = shown.next().unwrap_or_default();
-        if !first.contains(&Answer::Refused) && shown.all(|other| other == first) {
+        if first.iter().all(|answer| matches!(answer, Answer::Said(_))) && shown.all(|other| other == first) {
             return Some(stage.now().since(Time::ZERO).saturating_sub(last));
         }
     }

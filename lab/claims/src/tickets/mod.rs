@@ -74,6 +74,10 @@ pub struct Sold {
     pub twice: Vec<Sale>,
     /// How long the box office was open, in seconds.
     pub seconds: f64,
+    /// How often a seller stood still.
+    pub pauses: u64,
+    /// How many faults of members, disks and the network were injected.
+    pub faults: u64,
     /// A property of the store that broke, if one did.
     pub violation: Option<String>,
 }
@@ -107,7 +111,7 @@ pub fn run(simulator: &dyn Simulator, show: &Show) -> Result<Sold, RunOptionsErr
                 // Sellers will see whether there is something to sell.
                 Opening::Unknown if key == SEATS_KEY => break,
                 Opening::Refused if world.now() < end && world.violation().is_none() => serial += 1,
-                _ => return Ok(closed(show, &world, Vec::new(), end)),
+                _ => return Ok(closed(show, &world, Vec::new(), 0, end)),
             }
         }
         serial += 1;
@@ -125,6 +129,9 @@ pub fn run(simulator: &dyn Simulator, show: &Show) -> Result<Sold, RunOptionsErr
     let first = opener + 1;
     let mut sales = Vec::new();
     let mut left = show.seats;
+    // The request that each paused seller sends when it continues.
+    let mut delayed: Vec<Option<Next>> = sellers.iter().map(|_| None).collect();
+    let mut pauses = 0;
     while left > 0 {
         let due = agenda.next(&mut world, end, |visitor, record| {
             let seller = &mut sellers[visitor - first];
@@ -136,10 +143,22 @@ pub fn run(simulator: &dyn Simulator, show: &Show) -> Result<Sold, RunOptionsErr
         });
         let Some(visitor) = due else { break };
         serial += 1;
-        match sellers[visitor - first].next(world.now(), serial) {
+        let place = visitor - first;
+        let was_paused = delayed[place].is_some();
+        let step = delayed[place].take().unwrap_or_else(|| sellers[place].next(world.now(), serial));
+        if matches!(step, Next::Ask(..))
+            && !was_paused
+            && let Some(pause) = sellers[place].pause(&mut rng)
+        {
+            pauses += 1;
+            delayed[place] = Some(step);
+            agenda.add(world.now() + pause, visitor);
+            continue;
+        }
+        match step {
             Next::Wait(span) => agenda.add(world.now() + span, visitor),
             Next::Ask(ask, sees) => {
-                let seller = &sellers[visitor - first];
+                let seller = &sellers[place];
                 let near = NodeId(seller.cinema());
                 let anywhere = NodeId(1 + rng.below(nodes));
                 let at = if seller.asks_at_home() { near } else { anywhere };
@@ -149,7 +168,7 @@ pub fn run(simulator: &dyn Simulator, show: &Show) -> Result<Sold, RunOptionsErr
             }
         }
     }
-    Ok(closed(show, &world, sales, opened))
+    Ok(closed(show, &world, sales, pauses, opened))
 }
 
 /// What became of a first write.
@@ -186,7 +205,7 @@ fn open(
     }
 }
 
-fn closed(show: &Show, world: &World, sales: Vec<Sale>, opened: Time) -> Sold {
+fn closed(show: &Show, world: &World, sales: Vec<Sale>, pauses: u64, opened: Time) -> Sold {
     let customers = sales.len() as u64;
     let (mut seats, mut resold) = (BTreeSet::new(), None);
     for sale in &sales {
@@ -206,6 +225,8 @@ fn closed(show: &Show, world: &World, sales: Vec<Sale>, opened: Time) -> Sold {
         oversold: customers - seats.len() as u64,
         twice,
         seconds: world.now().since(opened).as_secs_f64(),
+        pauses,
+        faults: world.faults_injected(),
         violation: world.violation().map(ToString::to_string),
     }
 }

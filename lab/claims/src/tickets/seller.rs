@@ -136,11 +136,13 @@ impl Seller {
 
     /// What passes before its next step.
     pub(super) fn rest(&self, rng: &mut Rng) -> Duration {
-        if rng.below(STILL_ONCE_IN) == 0 {
-            rng.span(Duration::ZERO, STILL_MAX)
-        } else {
-            rng.span(Duration::from_micros(100), Duration::from_millis(3))
-        }
+        rng.span(Duration::from_micros(100), Duration::from_millis(3))
+    }
+
+    /// How long the seller stands still between deciding on a request and sending it, if it does. That is the pause
+    /// that matters: the seller has checked its hour or its lock already, and may have lost it when the request leaves.
+    pub(super) fn pause(&self, rng: &mut Rng) -> Option<Duration> {
+        (rng.below(STILL_ONCE_IN) == 0).then(|| rng.span(Duration::ZERO, STILL_MAX))
     }
 
     /// The next step. `serial` makes what it writes one of a kind.

@@ -20,7 +20,11 @@ pub(super) fn partition(seed: u64) -> Result<[Row; 2]> {
             &Trial { name: simulator.name(), seed, nodes: 5, set: &[], reading, networks: Networks::One },
         )
     };
-    Ok([run(RAFT, Reading::Linearizable)?, run(CAUSAL, Reading::Causal)?])
+    let rows = [run(RAFT, Reading::Linearizable)?, run(CAUSAL, Reading::Causal)?];
+    if let Some(problem) = rows.iter().find_map(|row| row.violation.as_ref().or(row.flaw.as_ref())) {
+        bail!("{problem}");
+    }
+    Ok(rows)
 }
 
 pub(super) fn cap(runs: &[Row; 2]) -> Answer {

@@ -194,7 +194,7 @@ pub(super) fn pbft(runs: &[Ending; 2]) -> Answer {
         format!("{lies}the {} {applied}{primary}.", counted(run.logs.len(), "other replica"))
     };
     Answer {
-        is_yes: runs[0].common_log().is_some_and(|log| !log.is_empty()),
+        is_yes: runs[0].lies > 0 && runs[0].common_log().is_some_and(|log| !log.is_empty()),
         findings: findings(setups, runs, describe),
         picture: logs(setups, runs),
     }

@@ -41,6 +41,19 @@ fn wrong_ways_oversell() {
     }
 }
 
+/// A seller that pauses after checking its lock is enough to break the lock, without any fault of the store. The same
+/// pauses do not break a lock whose sales compare.
+#[test]
+fn a_paused_holder_breaks_only_the_unfenced_lock() {
+    for (way, oversells) in [(Way::LockAlone, true), (Way::FencedLock, false)] {
+        let lasts = Duration::from_secs(200);
+        let show = Show { way, seed: 1, seats: 2000, sellers: 3, lasts, weather: Weather::Quiet };
+        let sold = tickets::run(RAFT, &show).expect("Raft runs on three replicas");
+        assert!(sold.pauses > 0 && sold.faults == 0, "{sold:?}");
+        assert_eq!(sold.oversold > 0, oversells, "{sold:?}");
+    }
+}
+
 /// The cause of each resale agrees with its times, and only the weak read is ever stale.
 #[test]
 fn resales_have_their_cause() {

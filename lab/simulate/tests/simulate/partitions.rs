@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
-use synod_core::{NodeId, Time};
+use synod_core::NodeId;
 use synod_sim::faults::FaultSet;
 use synod_sim::partition::Shape;
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::Recorder;
-use synod_store_sim::protocols::RAFT;
+use synod_store_sim::protocols::{RAFT, World};
 
 /// If a partition leaves a fully connected majority, it must decide within this.
 const ELECTIONS_MAX: u32 = 10;
+
+/// A flapping replica is cut off for half of this many phases.
+const FLAPPING_PHASES: u32 = 8;
 
 /// Whether some majority is still fully connected, in both directions.
 fn leaves_a_quorum(nodes: u64, cuts: &[(NodeId, NodeId)]) -> bool {
@@ -35,7 +38,14 @@ fn recovery(shape: Shape, nodes: u64, seed: u64) -> (bool, Option<f64>) {
     let mut world = RAFT.world(seed, plan, Recorder::default());
     world.run_for(Duration::from_secs(10));
     let cuts = world.fall_apart(shape, seed);
+    assert!(!cuts.is_empty(), "{} of {nodes} cuts nothing", shape.name());
     let quorum = leaves_a_quorum(nodes, &cuts);
+    if shape == Shape::Flapping {
+        // From well below the election timeout to above it.
+        let phase = election * (1 + seed as u32 % 8) / 6;
+        let stall = longest_stall_while_flapping(&mut world, nodes, &cuts, phase);
+        return (quorum, Some(stall.as_secs_f64() / election.as_secs_f64()));
+    }
     // Isolated replicas may still decide what was in flight; only later decisions count.
     world.run_for(Duration::from_millis(500));
     let (began, before) = (world.now(), world.decided());
@@ -43,13 +53,47 @@ fn recovery(shape: Shape, nodes: u64, seed: u64) -> (bool, Option<f64>) {
         (1..=nodes).for_each(|id| world.submit(NodeId(id)));
         world.run_for(Duration::from_millis(50));
         if world.decided() > before {
+            assert_eq!(world.violation(), None);
             let took = world.now().since(began) + Duration::from_millis(500);
             return (quorum, Some(took.as_secs_f64() / election.as_secs_f64()));
         }
     }
     assert_eq!(world.violation(), None);
-    assert!(world.now() > Time::ZERO);
     (quorum, None)
+}
+
+/// Heals and cuts these links in turn, each time for `phase`; they are cut at first. Returns the longest time without
+/// a decision.
+fn longest_stall_while_flapping(
+    world: &mut World,
+    nodes: u64,
+    cuts: &[(NodeId, NodeId)],
+    phase: Duration,
+) -> Duration {
+    let mut decided_at = world.now();
+    let mut longest = Duration::ZERO;
+    for number in 0..FLAPPING_PHASES {
+        let end = world.now() + phase;
+        while world.now() < end {
+            let before = world.decided();
+            (1..=nodes).for_each(|id| world.submit(NodeId(id)));
+            world.run_for(Duration::from_millis(50));
+            longest = longest.max(world.now().since(decided_at));
+            if world.decided() > before {
+                decided_at = world.now();
+            }
+        }
+        for &(from, to) in cuts {
+            if number % 2 == 0 {
+                world.heal_one_way(from, to);
+            } else {
+                world.part_one_way(from, to);
+            }
+        }
+    }
+    assert_eq!(world.violation(), None);
+    assert!(longest < phase * FLAPPING_PHASES, "nothing was decided");
+    longest
 }
 
 /// Every shape and size: a fully connected majority decides again within ten election timeouts.
