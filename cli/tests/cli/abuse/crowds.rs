@@ -3,11 +3,12 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
-use synod_http2::frame::{flag, kind, put_window_update};
+use synod_http2::frame::{flag, kind, put_ping, put_window_update};
 use synod_http2::hpack::Decoder;
 
 use super::good::{Good, Victim};
@@ -45,6 +46,35 @@ fn answer(wire: &mut Wire, stream: u32) -> usize {
     panic!("the connection ended before the answer");
 }
 
+/// Opens connections one by one, and reads a key on each.
+///
+/// On a busy machine that can take longer than the 90 s after which a member closes a connection that answers no PING.
+/// Nobody reads these connections meanwhile, so they send an acknowledgement from time to time.
+fn connect_crowd(port: u16, count: usize) -> Vec<Wire> {
+    const SILENCE: Duration = Duration::from_secs(20);
+    let mut read = BytesMut::new();
+    put_call(&mut read, 1, RANGE);
+    put_message(&mut read, 1, &field(1, b"key"), flag::END_STREAM);
+    let mut acknowledgement = BytesMut::new();
+    put_ping(&mut acknowledgement, [0; 8], flag::ACK);
+
+    let mut crowd: Vec<Wire> = Vec::new();
+    let mut acknowledged_at = Instant::now();
+    while crowd.len() < count {
+        let mut wire = Wire::connect(port, &[]);
+        assert!(wire.send(&read));
+        assert!(answer(&mut wire, 1) > 0);
+        crowd.push(wire);
+        if acknowledged_at.elapsed() > SILENCE {
+            for wire in &mut crowd {
+                assert!(wire.send(&acknowledgement));
+            }
+            acknowledged_at = Instant::now();
+        }
+    }
+    crowd
+}
+
 /// Ten thousand open connections, each of which has been served, a thousand of them with a watch.
 #[test]
 fn ten_thousand_connections() {
@@ -52,17 +82,7 @@ fn ten_thousand_connections() {
     let victim = Victim::start();
     let before = victim.peak();
     let good = Good::at(victim.port);
-    let mut crowd: Vec<Wire> = (0..count)
-        .map(|_| {
-            let mut wire = Wire::connect(victim.port, &[]);
-            let mut out = BytesMut::new();
-            put_call(&mut out, 1, RANGE);
-            put_message(&mut out, 1, &field(1, b"key"), flag::END_STREAM);
-            assert!(wire.send(&out));
-            assert!(answer(&mut wire, 1) > 0);
-            wire
-        })
-        .collect();
+    let mut crowd = connect_crowd(victim.port, count);
     for wire in crowd.iter_mut().step_by(10) {
         let mut out = BytesMut::new();
         put_call(&mut out, 3, WATCH);
@@ -281,7 +301,9 @@ fn excess_writes_are_refused() {
                 while done + busy < total.load(Relaxed) {
                     let came = wire.next().expect("every call is answered");
                     if came.head.kind != kind::HEADERS {
-                        assert!(matches!(came.head.kind, kind::DATA | kind::SETTINGS | kind::WINDOW_UPDATE));
+                        // On a busy machine the last responses can take so long that the member sends a PING.
+                        let expected = [kind::DATA, kind::SETTINGS, kind::WINDOW_UPDATE, kind::PING];
+                        assert!(expected.contains(&came.head.kind));
                         continue;
                     }
                     let mut fields = Vec::new();
