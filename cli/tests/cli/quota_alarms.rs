@@ -27,7 +27,7 @@ fn nearly_full_cluster() -> Cluster {
 }
 
 fn put(key: &str, value_bytes: usize) -> Value {
-    json!({ "key": base64(key), "value": base64(&"v".repeat(value_bytes)) })
+    json!({ "key": base64(key), "value": base64("v".repeat(value_bytes)) })
 }
 
 fn has_alarm(cluster: &Cluster) -> bool {

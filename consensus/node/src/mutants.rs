@@ -71,4 +71,6 @@ synod_core::thread_mutants! {
     IgnoresExchangeCounts,
     /// A reverted process takes part, although a restarted peer remembers promises that it has forgotten.
     IgnoresForgottenPromises,
+    /// After all volumes were put back, an older copy campaigns although a peer has applied more than its log holds.
+    CampaignsBesideNewerCopy,
 }

@@ -130,7 +130,7 @@ impl Cluster {
         let deadline = Instant::now() + WAIT_MAX;
         let put = pb::PutRequest { key: "served".into(), ..pb::PutRequest::default() };
         for (at, member) in self.rig.members().iter().enumerate().filter(|(_, member)| member.is_running()) {
-            while let Err(error) = call::<pb::PutResponse>(member.client, Method::Put, &put).await {
+            while let Err(error) = call::<pb::PutResponse>(member.client.into(), Method::Put, &put).await {
                 self.check_running()?;
                 if Instant::now() > deadline {
                     bail!(

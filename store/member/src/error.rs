@@ -73,7 +73,7 @@ pub enum MemberError {
     LostLog(String),
     /// The member was removed from the cluster.
     #[error(
-        "this member was removed from the cluster: its data can no longer be used; to rejoin, add it again with an empty data directory. If another member was started with --force-new-cluster, keep this directory: it may have newer writes, which `synod recover` saves"
+        "this member was removed from the cluster: its data can no longer be used; to rejoin, add it again with an empty data directory, and start it with --initial-cluster-state=existing. If another member was started with --force-new-cluster, keep this directory: it may have newer writes, which `synod recover` saves"
     )]
     Removed,
     /// The data directory must not be used.

@@ -175,7 +175,7 @@ fn a_command_that_needs_a_damaged_value() {
     let compare = json!({ "key": base64("k0"), "target": "VALUE", "value": base64(value(0)) });
     let txn = json!({ "compare": [compare], "success": [{ "request_put": { "key": base64("equal") } }] });
     until("it is committed", || cluster.members[0].client().call("/v3/kv/txn", &txn).is_ok());
-    cluster.members[2].await_log("the damaged files are repaired");
+    cluster.members[2].await_log("the files are repaired");
     is_whole(&cluster, 2);
 }
 

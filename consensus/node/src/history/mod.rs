@@ -12,10 +12,12 @@
 //! | `rivals` | members of other clusters |
 //! | `exclusion` | stopping, and the next start |
 //! | `verdict` | judging a claim: who stops, and who is repaired |
+//! | `first_election` | letting the newest copy win after all volumes were put back |
 //! | `marks` | the commands that [identify a history](synod_core::Lineage) |
 
 mod admission;
 mod exclusion;
+mod first_election;
 mod marks;
 mod reverts;
 mod rivals;
@@ -103,6 +105,9 @@ pub(crate) struct HistoryGuard {
     unsaved: Option<WriteKind>,
     phase: Phase,
     listen_until: Time,
+    /// Until when this member may leave the first election to a peer, and whether it does so now.
+    may_hold_back_until: Option<Time>,
+    is_holding_back: bool,
     /// Whether `runs` has what this run has found on the disk.
     has_closed_runs: bool,
     contacts: BTreeMap<NodeId, Contact>,
@@ -142,6 +147,8 @@ impl HistoryGuard {
             unsaved: None,
             phase: Phase::Replaying,
             listen_until,
+            may_hold_back_until: None,
+            is_holding_back: false,
             has_closed_runs: false,
             contacts: BTreeMap::new(),
             unchecked: BTreeSet::new(),
@@ -272,6 +279,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     pub(crate) fn settle_history(&mut self, now: Time) {
         self.with_guard(|node, guard| {
             node.advance_phase(guard, now);
+            node.hold_back_if_behind(guard, now);
             node.close_earlier_runs(guard);
             if now >= guard.check_at {
                 node.check_history(guard, now);
@@ -309,6 +317,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
             _ => return,
         };
+        // The protocols that can be repaired are those that elect a leader among honest members.
+        if phase == Phase::Listening && !is_repairing && P::REPAIR.is_some() {
+            let limit = self.settings.election_timeout * first_election::HOLD_BACK_ELECTIONS;
+            guard.may_hold_back_until = Some(now + limit);
+        }
         if matches!(next, Phase::Repairing | Phase::Running) {
             self.replica.resume();
             self.replica.set_repair_peers(self.roster.known_peers());

@@ -59,6 +59,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             if guard.phase == Phase::Listening {
                 node.advance_phase(guard, now);
             }
+            node.hold_back_if_behind(guard, now);
         });
     }
 

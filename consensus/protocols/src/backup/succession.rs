@@ -64,9 +64,13 @@ impl PrimaryBackup {
         let view = &self.view;
         let eligible = promises.iter().filter(|(node, _)| view.contains(**node));
         let ends = eligible.filter_map(|(node, promise)| Some((*node, promise.last?)));
+        // Every replica of a synchronous view has all decided entries, unless older copies of the volumes were put back.
+        // Then a replica that lacks some must not be preferred to the old primary.
+        let is_lossless = view.replication == Replication::Sync && view.loss == ViewNumber(0);
         let rank = |(node, Position { index, view: made_in }): &(NodeId, Position)| {
             let is_old = view.primary == Some(*node);
-            (self.prefers_backups() && !is_old, *made_in, *index, is_old, *node == self.id)
+            let lacks_decisions = is_lossless && *index < self.decided;
+            (!lacks_decisions, self.prefers_backups() && !is_old, *made_in, *index, is_old, *node == self.id)
         };
         ends.max_by_key(rank).map(|(node, _)| node)
     }

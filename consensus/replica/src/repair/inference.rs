@@ -79,11 +79,17 @@ impl Repair {
                 recent.insert(*id);
             }
         }
-        if !voters.is_subset(&recent) {
-            let silent = names(voters.difference(&recent).copied());
-            return Err(format!("it needs an answer from every voter; start or remove {silent}"));
+        if voters.is_subset(&recent) {
+            return Ok(recent);
         }
-        Ok(recent)
+        let mut silent: BTreeSet<NodeId> = voters.difference(&recent).copied().collect();
+        for (id, _) in self.answering() {
+            silent.remove(&id);
+        }
+        if silent.is_empty() {
+            return Err("it waits for every voter's second answer".to_owned());
+        }
+        Err(format!("it needs an answer from every voter; start or remove {}", names(silent.into_iter())))
     }
 
     /// The peers whose complete outlines cover every quorum.

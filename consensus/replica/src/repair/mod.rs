@@ -40,6 +40,8 @@ const ROUNDS_OF_SILENCE: u64 = 6;
 const SPANS_SHOWN: usize = 20;
 
 const LAST_RESORT: &str = "put the files back from a copy, restore a backup, or see `synod recover`";
+const OLDER_COPY_ADVICE: &str = "If all volumes were put back, every voter needs its own copy, and a release after 0.3. \
+    If a voter has no usable copy, stop all members, and continue from the newest copy with `synod recover`";
 
 /// What is left of a replica's files.
 pub(crate) struct SalvagedState {
@@ -413,10 +415,11 @@ impl Repair {
     /// What the repair waits for, for the operator.
     pub(crate) fn obstacle(&self) -> String {
         if !self.is_outlined {
-            return format!(
-                "this member has lost records of unknown content: {}",
-                self.infer().err().unwrap_or_default()
-            );
+            let reason = self.infer().err().unwrap_or_default();
+            if self.older_copy.is_some() {
+                return format!("this member has an older copy of its data: {reason}. {OLDER_COPY_ADVICE}");
+            }
+            return format!("this member has lost records of unknown content: {reason}");
         }
         let show = |Span { first, last, epoch }: &Span| match first == last {
             true => format!("entry {} (term {})", first.0, epoch.number),

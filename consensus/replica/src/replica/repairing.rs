@@ -185,7 +185,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             Input::Durable(_) => {
                 assert!(repairing.round_at.is_none(), "nothing is written before the repair is complete");
                 self.repairing = None;
-                self.out.note("the damaged files are repaired; this member takes part again".to_owned());
+                self.out.note("the files are repaired; this member takes part again".to_owned());
                 self.protocol.flush(now, &mut self.out);
                 self.step(now, input);
             }

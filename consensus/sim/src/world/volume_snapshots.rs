@@ -13,11 +13,17 @@ use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 
+/// The number of writes between copies that are taken almost at once.
+const CLOSE_WRITES: usize = 3;
+
 impl<F: Family, S: Subject> World<F, S> {
     /// Copies the volumes one after the other while a client writes, and starts all members on the copies.
     pub(super) fn put_all_volumes_back(&mut self, voters: &[NodeId]) {
         if F::Protocol::REPAIR.is_none() {
             return;
+        }
+        if self.rng.chance(0.4) {
+            return self.put_close_copies_back(voters);
         }
         let mut copies = Vec::new();
         let mut newest = None;
@@ -37,6 +43,32 @@ impl<F: Family, S: Subject> World<F, S> {
             self.swap_volume(id, volume);
         }
         self.expect_newest_copy(voters, &newest);
+    }
+
+    /// Takes the last copy only a few writes after the others, so that no member has noted the others' progress.
+    fn put_close_copies_back(&mut self, voters: &[NodeId]) {
+        let (&last, earlier) = voters.split_last().expect("a trial has three voters");
+        let mut copies = Vec::new();
+        for &id in earlier {
+            let Some(copy) = self.copy_volume(id) else { return };
+            copies.push((id, copy.volume));
+        }
+        for _ in 0..CLOSE_WRITES {
+            self.submit(last);
+            self.run_for(self.plan.election / 50);
+        }
+        let Some(copy) = self.copy_volume(last) else { return };
+        copies.push((last, copy.volume));
+        let applied = self.stands_behind(last);
+
+        self.begin_fork(voters[0], FaultKind::VolumeSnapshots, "all volumes are put back");
+        for (id, volume) in copies {
+            self.swap_volume(id, volume);
+        }
+        // The members cannot tell this from a power failure, so no report is required.
+        let all_serve =
+            self.write_until(last, |world| voters.iter().all(|id| world.stands_behind(*id) > applied));
+        self.expect_all_to_serve(voters, all_serve);
     }
 
     /// Commits some writes, and waits until all members have told each other of them.
@@ -72,23 +104,25 @@ impl<F: Family, S: Subject> World<F, S> {
             head.is_some_and(|head| head.last.at > newest.last.at)
         };
         let all_serve = self.write_until(voters[0], |world| voters.iter().all(|id| has_passed(world, id)));
+        if let Some(id) = voters.iter().find(|id| self.contradicts(**id, newest)) {
+            return self.broken(("durability", format!("{id:?} lacks writes of the newest copy")));
+        }
+        self.expect_all_to_serve(voters, all_serve);
+        if self.counts.accepted_losses == 0 {
+            self.broken(("a loss is reported", "writes are lost, and no member says so".to_owned()));
+        }
+    }
+
+    fn expect_all_to_serve(&mut self, voters: &[NodeId], all_serve: bool) {
         for &id in voters {
             if let Some(why) = self.stopped(id) {
                 let what = format!("{id:?} stops after all volumes were put back: {why}");
                 return self.broken(("no stop without a cause", what));
             }
-            if self.contradicts(id, newest) {
-                return self.broken(("durability", format!("{id:?} lacks writes of the newest copy")));
-            }
         }
         if !all_serve {
-            return self.broken((
-                "termination",
-                "the cluster stays down after all volumes were put back".to_owned(),
-            ));
-        }
-        if self.counts.accepted_losses == 0 {
-            self.broken(("a loss is reported", "writes are lost, and no member says so".to_owned()));
+            let what = "the cluster stays down after all volumes were put back";
+            self.broken(("termination", what.to_owned()));
         }
     }
 

@@ -283,7 +283,7 @@ struct PeerPort<W> {
 
 impl<W: Send + 'static> Inbound for PeerPort<W> {
     fn admit(&self, greeting: Greeting, answer: oneshot::Sender<Result<(), Rejection>>) {
-        let _ = self.inbox.push(Event::Greeting(greeting, answer));
+        let _ = self.inbox.push(Event::Greeting(Box::new(greeting), answer));
     }
 
     fn other_cluster(&self, caller: Caller, answer: oneshot::Sender<Result<(), Rejection>>) {

@@ -34,7 +34,7 @@ pub(crate) enum Event<W> {
     /// A request for the coordinator.
     Request(MemberRequest, Answer<MemberReply>),
     /// A peer connects.
-    Greeting(Greeting, oneshot::Sender<Result<(), Rejection>>),
+    Greeting(Box<Greeting>, oneshot::Sender<Result<(), Rejection>>),
     /// A process of another cluster has dialled this member.
     OtherCluster(Box<Caller>, oneshot::Sender<Result<(), Rejection>>),
     /// This member connects to a peer.

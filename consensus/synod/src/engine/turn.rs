@@ -221,7 +221,7 @@ impl<P: Described + 'static, S: Service> Turn<P, S> {
                 Event::Reach(places, answer) => node.reach(now, places, answer),
                 Event::Request(request, answer) => node.request(now, request, answer),
                 // The peer may have disconnected.
-                Event::Greeting(greeting, answer) => _ = answer.send(node.admit(now, greeting)),
+                Event::Greeting(greeting, answer) => _ = answer.send(node.admit(now, *greeting)),
                 Event::Credentials(to, answer) => _ = answer.send(node.credentials(now, to)),
                 Event::OtherCluster(caller, answer) => {
                     _ = answer.send(node.greeted_by_other_cluster(now, &caller))

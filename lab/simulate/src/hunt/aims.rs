@@ -316,7 +316,10 @@ const AIMS: &[Aim] = &[
     Aim {
         flags: "--faults volume-snapshots --nodes 3 --seconds 1",
         conditions: &[NO_DETECTOR],
-        mutants: &[("replica", "repair-waits-for-lost-writes repair-keeps-own-copy")],
+        mutants: &[
+            ("replica", "repair-waits-for-lost-writes repair-keeps-own-copy"),
+            ("node", "campaigns-beside-newer-copy"),
+        ],
     },
     Aim {
         flags: "--faults zeroed-end --nodes 3 --seconds 3",
