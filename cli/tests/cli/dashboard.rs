@@ -66,8 +66,9 @@ fn the_dashboard_shows_usage() {
     let perm = json!({ "permType": "READ", "key": base64("mine/"), "range_end": base64("mine0") });
     call("/v3/auth/role/grant", json!({ "name": "anna", "perm": perm }));
     call("/v3/auth/enable", json!({}));
-    browser.click("#path button", "All keys");
+    // The form moves the rest of the page when it appears, so an earlier click could miss its button.
     browser.until("!byId('login').hidden");
+    browser.click("#path button", "All keys");
     shows(&mut browser, &[]);
     browser.eval(
         "byId('user').value = 'anna'; byId('password').value = 'secret'; byId('login').requestSubmit()",
