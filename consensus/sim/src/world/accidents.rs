@@ -14,7 +14,6 @@ use synod_node::{
 use synod_wal::sim_disk::{Loss, SimDisk};
 
 use super::node::{Health, Joined, Mounted, Volume};
-use super::reverts::MachineSnapshot;
 use super::storage::{DurableLog, Noted};
 use super::{CLUSTER, Event, World};
 use crate::family::Family;
@@ -34,7 +33,6 @@ pub(super) struct VolumeCopy {
 pub(super) enum Step {
     PutBack(NodeId, Box<VolumeCopy>),
     Mount(NodeId),
-    Revert(Box<MachineSnapshot>),
 }
 
 impl<F: Family, S: Subject> World<F, S> {
@@ -68,8 +66,7 @@ impl<F: Family, S: Subject> World<F, S> {
         match step {
             Step::PutBack(id, copy) if self.epoch == 0 => _ = self.put_back(id, *copy),
             Step::Mount(id) => self.mount_own(id),
-            Step::Revert(snapshot) if self.epoch == 0 => self.revert_among_faults(*snapshot),
-            Step::PutBack(..) | Step::Revert(_) => {}
+            Step::PutBack(..) => {}
         }
     }
 

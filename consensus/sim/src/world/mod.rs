@@ -102,6 +102,7 @@ enum Event<F: Family, S: Subject> {
     Operator,
     Applicant(applicants::Step),
     Accident(accidents::Step),
+    Revert(Box<reverts::MachineSnapshot>),
     Heal(nemesis::PendingHeal),
 }
 
@@ -457,6 +458,7 @@ impl<F: Family, S: Subject> World<F, S> {
             Event::Operator => self.look_in(),
             Event::Applicant(step) => self.step_applicant(step),
             Event::Accident(step) => self.step_accident(step),
+            Event::Revert(snapshot) => self.revert_among_faults(*snapshot),
             Event::Heal(heal) => self.mend(heal),
         }
     }

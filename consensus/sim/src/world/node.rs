@@ -1,6 +1,6 @@
 //! A simulated machine: its member while it runs, its disk and its clock.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use synod_core::{Index, Level, NodeId, Role, Time};
@@ -11,7 +11,6 @@ use super::FrozenOf;
 use super::connections::Connection;
 use super::foresight::Candidacy;
 use super::outside::Effects;
-use super::reverts::Revert;
 use super::storage::{DurableLog, Noted, Storage};
 use crate::disk::{Loss, SimDisk};
 use crate::family::{Family, Promise};
@@ -233,6 +232,31 @@ pub(crate) enum Mounted {
     OlderCopy(Index),
     /// Another that ends here, until its own is back. Clients and the ledger ignore its member.
     Stray(Index, Box<Volume>),
+}
+
+/// What becomes of a machine's connections when it is reverted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Connections {
+    /// They break, because the two ends no longer agree on what was sent. TCP does this.
+    Broken,
+    /// They continue, so that no handshake shows the revert.
+    Kept,
+}
+
+/// The state of a machine while it runs a reverted process.
+pub(crate) struct Revert {
+    pub(super) connections: Connections,
+    /// The peers that have opened a new connection to it.
+    pub(super) greeted_by: BTreeSet<NodeId>,
+    /// The clock of the machine before the revert.
+    pub(super) true_clock: Clock,
+}
+
+impl Revert {
+    /// Whether the process gets messages without a handshake.
+    pub(super) fn has_connections(&self) -> bool {
+        self.connections == Connections::Kept
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use synod_core::{Described, NodeId};
 use synod_node::Greeting;
 
 use super::World;
-use super::reverts::{Connections, MachineSnapshot};
+use super::node::Connections;
+use super::reverts::MachineSnapshot;
 use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;

@@ -13,9 +13,9 @@ use std::time::Duration;
 use synod_core::{Described, Index, NodeId, Protocol, Time};
 use synod_node::{Stop, Witnessed};
 
-use super::accidents::{Step, VolumeCopy};
+use super::accidents::VolumeCopy;
 use super::memory_copies::Moment;
-use super::node::{Clock, Mounted};
+use super::node::{Connections, Mounted, Revert};
 use super::outside::Answered;
 use super::{Event, World};
 use crate::family::{Clocks, Family, Reads};
@@ -42,36 +42,11 @@ pub(super) struct MachineSnapshot {
     exchanges: Vec<(NodeId, u64)>,
 }
 
-/// What becomes of a machine's connections when it is reverted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Connections {
-    /// They break, because the two ends no longer agree on what was sent. TCP does this.
-    Broken,
-    /// They continue, so that no handshake shows the revert.
-    Kept,
-}
-
-/// The state of a machine while it runs a reverted process.
-pub(crate) struct Revert {
-    connections: Connections,
-    /// The peers that have opened a new connection to it.
-    pub(super) greeted_by: BTreeSet<NodeId>,
-    /// The clock of the machine before the revert.
-    true_clock: Clock,
-}
-
-impl Revert {
-    /// Whether the process gets messages without a handshake.
-    pub(super) fn has_connections(&self) -> bool {
-        self.connections == Connections::Kept
-    }
-}
-
 impl<F: Family, S: Subject> World<F, S> {
     /// Takes a snapshot of a machine now, and reverts to it after `lasts`. In between, the member may restart.
     pub(super) fn plan_revert(&mut self, id: NodeId, lasts: Duration, draw: u64) {
         let Some(snapshot) = self.snapshot_machine(id) else { return };
-        self.events.push(self.now + lasts, Event::Accident(Step::Revert(Box::new(snapshot))));
+        self.events.push(self.now + lasts, Event::Revert(Box::new(snapshot)));
         if draw.is_multiple_of(4) {
             self.crash(id, None, lasts / 8);
         }
@@ -81,7 +56,8 @@ impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn revert_among_faults(&mut self, snapshot: MachineSnapshot) {
         // Each revert repeats the run, including the earlier reverts.
         let is_first = !self.counts.faults.contains_key(&FaultKind::Revert);
-        if is_first && self.is_outlived(&snapshot) {
+        let is_safety_phase = self.epoch == 0;
+        if is_first && is_safety_phase && self.is_outlived(&snapshot) {
             self.revert(snapshot, Connections::Broken);
         }
     }
