@@ -138,7 +138,8 @@ mod tests {
     /// After a revert both sides see the gap, and the process that lives on does not look reverted.
     #[test]
     fn both_sides_recognize_a_revert() {
-        let (mut a, mut b) = (Exchanges::new(11), Exchanges::new(22));
+        let mut a = Exchanges::new(11);
+        let mut b = Exchanges::new(22);
         talk(&mut a, &mut b, 3);
         let reverted = snapshot(&a);
         talk(&mut a, &mut b, 2);
@@ -152,7 +153,8 @@ mod tests {
     /// A process that restarts begins at zero, and that is no revert for either side.
     #[test]
     fn a_restart_is_no_revert() {
-        let (mut a, mut b) = (Exchanges::new(11), Exchanges::new(22));
+        let mut a = Exchanges::new(11);
+        let mut b = Exchanges::new(22);
         talk(&mut a, &mut b, 5);
         let mut restarted = Exchanges::new(12);
 
@@ -164,7 +166,8 @@ mod tests {
     /// An echo that is repeated completes one exchange only, so old messages cannot help a process to catch up.
     #[test]
     fn a_repeated_echo_counts_once() {
-        let (mut a, mut b) = (Exchanges::new(11), Exchanges::new(22));
+        let mut a = Exchanges::new(11);
+        let mut b = Exchanges::new(22);
         send((A, &a), (B, &mut b));
         for _ in 0..5 {
             send((B, &b), (A, &mut a));

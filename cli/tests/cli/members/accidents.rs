@@ -4,9 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use serde_json::json;
-
-use super::{LEADER_BASED, call, for_each_protocol, holds, id_of, put, url};
+use super::{LEADER_BASED, for_each_protocol, holds, id_of, put};
 use crate::common::{Cluster, Member, TIMING, eventually, synod, until};
 
 const OTHER_HISTORY: &str = "this member is on another history";
@@ -20,13 +18,7 @@ fn start(count: usize, flags: &[&str]) -> Cluster {
 /// Three members, of which the first lists only itself.
 fn grown(flags: &[&str]) -> Cluster {
     let mut cluster = start(1, &[&["--auto-promote"], flags].concat());
-    for _ in 0..2 {
-        let new = cluster.prepare_member();
-        call(&cluster, 0, "add", &json!({ "peerURLs": [url(&cluster, new)], "isLearner": true }))
-            .expect("added");
-        cluster.members[new].start();
-        put(&cluster, new, "before");
-    }
+    super::grow_by_two(&mut cluster);
     cluster
 }
 

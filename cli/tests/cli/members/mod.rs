@@ -78,6 +78,17 @@ fn put(cluster: &Cluster, member: usize, key: &str) {
     until("a write goes through", || cluster.members[member].client().put(key, "x").is_ok());
 }
 
+/// Adds two learners to a cluster that runs with `--auto-promote`, and waits until each of them serves.
+fn grow_by_two(cluster: &mut Cluster) {
+    for _ in 0..2 {
+        let new = cluster.prepare_member();
+        call(cluster, 0, "add", &json!({ "peerURLs": [url(cluster, new)], "isLearner": true }))
+            .expect("added");
+        cluster.members[new].start();
+        put(cluster, new, "before");
+    }
+}
+
 fn holds(cluster: &Cluster, member: usize, key: &str) {
     until("a member has caught up", || {
         let mut client = cluster.members[member].client().with_header("synod-consistency", "eventual");

@@ -60,13 +60,7 @@ fn restored_cluster_with_replaced_founder() -> Cluster {
     let file = save(&cluster);
     restore(&cluster.members[0], &file, &cluster.members[0].flags());
     cluster.revive(0);
-    for _ in 0..2 {
-        let new = cluster.prepare_member();
-        call(&cluster, 0, "add", &json!({ "peerURLs": [url(&cluster, new)], "isLearner": true }))
-            .expect("added");
-        cluster.members[new].start();
-        put(&cluster, new, "before");
-    }
+    super::grow_by_two(&mut cluster);
     let founder = id_of(&cluster, 1, 0);
     wipe(&cluster.members[0]);
     if let Err(why) = call(&cluster, 1, "remove", &json!({ "ID": founder })) {
@@ -123,7 +117,8 @@ fn empty_founders_do_not_found_beside_a_restored_member() {
     let cluster = Cluster::start(3, &[]);
     put(&cluster, 0, "before");
     let file = save(&cluster);
-    let (restored, empty) = (&cluster.members[0], &cluster.members[1]);
+    let restored = &cluster.members[0];
+    let empty = &cluster.members[1];
     cluster.members[1..].iter().for_each(wipe);
 
     restore(restored, &file, &[]);
@@ -166,13 +161,15 @@ fn a_member_that_is_restored_alone_on_purpose_serves_and_grows() {
     let cluster = Cluster::start(2, &[]);
     put(&cluster, 0, "before");
     let file = save(&cluster);
-    let (restored, other) = (&cluster.members[0], &cluster.members[1]);
+    let restored = &cluster.members[0];
+    let other = &cluster.members[1];
     wipe(other);
     restore(restored, &file, &[]);
     restored.start();
     put(&cluster, 0, "alone");
 
-    let (commands, endpoint) = (advised_commands(restored, "synod member"), restored.endpoint());
+    let commands = advised_commands(restored, "synod member");
+    let endpoint = restored.endpoint();
     assert_eq!(commands.len(), 2, "an update and an addition: {commands:?}");
     for command in &commands {
         let mut words = vec!["--endpoints", &endpoint];
